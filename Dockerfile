@@ -8,7 +8,7 @@ FROM debian:13 AS build
 ENV CC=clang-22
 WORKDIR /source
 # The dependencies come first, so that a change of the source does not install them again.
-COPY scripts/bootstrap scripts/build-raft scripts/fetch-xterm scripts/
+COPY scripts/bootstrap scripts/build-raft scripts/fetch-npm scripts/
 COPY scripts/raft scripts/raft
 RUN scripts/bootstrap toolchain build
 COPY . .

@@ -60,10 +60,9 @@ static bool is_change_requested(const struct nl_cluster *cluster, uint64_t now_m
 static void assess_member_health(struct nl_cluster *cluster, uint64_t now_ms, uint64_t last,
                                  struct nl_members_one *m) {
     const struct nl_link *link = nl_link_of(cluster, m->id);
-    const struct nl_node *node = nl_state_node(cluster->state, m->id);
     uint64_t seen = nl_raft_seen_ms(cluster->raft, m->id);
     uint64_t match = nl_raft_match(cluster->raft, m->id);
-    m->rules = node != NULL ? nl_node_rules(node) : 0;
+    m->has_run = nl_state_node(cluster->state, m->id) != nullptr;
     m->answers =
         m->id == cluster->id || (link != NULL && link->clock_known && seen != 0 &&
                                  now_ms <= seen + 2 * (uint64_t)cluster->election_timeout_ms);
@@ -104,7 +103,6 @@ static bool build_member_view(struct nl_cluster *cluster, struct view *ret) {
                                    .leader = cluster->id,
                                    .changing = !s->committed,
                                    .last_id = info.last,
-                                   .rules = NL_STATE_RULES_MEMBERS,
                                    .entry_committed = nl_raft_leads_firmly(cluster->raft)};
     for (size_t i = 0; i < s->n; i++) {
         fill_member_names(cluster, ret->names[i], &s->list[i]);
@@ -316,7 +314,7 @@ static void delete_removed_node_record(struct nl_cluster *cluster, const struct 
         node = nl_state_node_next(cluster->state, node->id);
     }
     if (node == NULL || cluster->forgetting || view->now.changing || !view->servers.named ||
-        nl_cluster_rules(cluster, NULL) < NL_STATE_RULES_MEMBERS) {
+        !nl_state_is_supported(cluster->state)) {
         return;
     }
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;

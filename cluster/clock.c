@@ -74,7 +74,7 @@ bool nl_cluster_clock_has_majority(const struct nl_cluster *cluster) {
     return n > cluster->n_members / 2;
 }
 
-// Nodes of an earlier version don't say what their clocks do.
+// The wait is limited, because ping replies may all be too slow to tell the time.
 bool nl_clock_is_known(const struct nl_cluster *cluster, uint64_t now_ms) {
     uint64_t clocks[NL_CLUSTER_MEMBERS_MAX];
     return known(cluster, clocks) > cluster->n_members / 2 ||

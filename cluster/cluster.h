@@ -122,10 +122,9 @@ uint64_t nl_cluster_boot(const struct nl_cluster *cluster);
 // even entries that it had applied before the restart.
 bool nl_cluster_has_caught_up(const struct nl_cluster *cluster);
 
-// The rules (nl_state_common_rules) that all members know, so that this node's commands are
-// proposed by: a node of an earlier version would come to another state by later ones. What needs
-// later ones is to be refused meanwhile. *ret_node (or NULL): a node that knows the fewest, 0: all
-// know this program's.
+// The feature version that all members support (nl_state_common_rules), with which this node stamps
+// its commands. A member that was never up counts as the oldest supported version. *ret_node (may
+// be NULL) is a member with the lowest version, or 0 if all support this program's.
 uint32_t nl_cluster_rules(const struct nl_cluster *cluster, uint64_t *ret_node);
 
 // ---- writes ----------------------------------------------------------------
@@ -266,7 +265,6 @@ struct nl_cluster_status {
     bool quorum;               // leader: heard from a majority lately; follower: hears its leader
     bool disk_full;            // this node's: see nl_cluster_disk
     uint64_t fsync_p99_us;
-    uint32_t proposals_in_flight;
     uint64_t snapshots_taken;
     // The longest turn of the loop thread, waiting for events not counted: what an event may have
     // had to wait. In the last one to two seconds, in the last half to whole minute, since start.
@@ -286,7 +284,7 @@ void nl_cluster_queues(const struct nl_cluster *cluster,
                        struct nl_cluster_queue ret[NL_CLUSTER_QUEUES]);
 // The room on a node's disk, this one's too, as the node last said.
 struct nl_cluster_disk {
-    bool known;  // false: it hasn't said yet, or is of an earlier version
+    bool known;  // false: it has not answered a ping yet
     bool full;   // too little to write: it gives up the lead if another node has room
     uint64_t free_bytes, free_min;
 };

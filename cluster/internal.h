@@ -172,7 +172,6 @@ struct nl_link {
     uint32_t proposes;    // of them
     uint32_t on_link;     // of the proposes: sent on the Link itself
     uint64_t session;     // of this call, random
-    bool side;            // the node takes requests beside the Link
     bool backlog;         // new connections have to wait there, as it last said
     bool retires;         // it is about to stop, as it last said
     bool rejected;        // the last call ended because the node rejected the credential
@@ -193,7 +192,6 @@ struct nl_link {
     bool clock_known;
     uint64_t clock_ahead_ms;
     struct nl_cluster_disk disk;      // as it last said
-    uint64_t handed_ms;               // when it last took the lead from this node; 0: never
     uint64_t prompt_ms;               // last answer to a ping that came soon; 0: none yet
     bool line_slow;                   // as it last said
     uint64_t applied;                 // the same
@@ -320,7 +318,7 @@ struct nl_lost_data_message {
 // Blocking. NL_ECORRUPT, NL_EFULL, NL_EIO, NL_ENOMEM with a sentence.
 int nl_lost_data_open(struct nl_cluster *cluster, char *error_text, size_t error_size);
 void nl_lost_data_tick(struct nl_cluster *cluster, uint64_t now_ms);
-// Returns false if the node has run with a directory other than this one. 0: an older version.
+// Returns false if the node has run with a directory other than this one. 0: not reported.
 bool nl_lost_data_accepts(struct nl_cluster *cluster, uint64_t node, uint64_t directory);
 void nl_lost_data_fill_reply(const struct nl_cluster *cluster, struct nl_lost_data_message *m,
                              Nodelink__V1__PeerReply *reply);
@@ -433,10 +431,9 @@ uint64_t nl_loop_lag_recent(const struct nl_loop_lag_window *window);
 // ---- lead.c: which node should lead ----------------------------------------------
 
 enum nl_fitness {
-    NL_UNFIT,      // about to stop, or gave the lead back
+    NL_UNFIT,      // about to stop
     NL_NO_ROOM,    // on its disk: it would refuse writes
     NL_LINE_SLOW,  // everybody would wait for it
-    NL_FIT_MAYBE,  // of an earlier version: it doesn't say
     NL_FIT,
 };
 
@@ -444,7 +441,6 @@ struct nl_step_down {
     bool under_way;
     bool asked;             // libraft has a transfer
     enum nl_fitness least;  // of who may take the lead
-    uint64_t successor;     // the last that was asked
     uint64_t deadline_ms;
     void (*done)(void *user);
     void *user;

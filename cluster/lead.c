@@ -18,7 +18,6 @@ enum {
     GIVE_UP_LEAD_MS = 2000,
     GIVE_UP_LEAD_EVERY_MS = 5000,
     ANSWERS_MS = 1000,
-    HANDED_MS = 60000,
 
     PROMPT_TRIP_MS = 500,  // a shorter round trip to another node counts as prompt
     PROMPT_MS = 1000,      // how long a prompt reply remains valid as evidence
@@ -147,7 +146,7 @@ void nl_lead_say(const struct nl_cluster *cluster, uint64_t to, Nodelink__V1__Pe
 }
 
 void nl_lead_hear(struct nl_link *link, const Nodelink__V1__PeerReply *reply, uint64_t trip_ms) {
-    link->disk = (struct nl_cluster_disk){.known = reply->disk_free_min != 0,
+    link->disk = (struct nl_cluster_disk){.known = true,
                                           .full = reply->disk_full,
                                           .free_bytes = reply->disk_free,
                                           .free_min = reply->disk_free_min};
@@ -181,17 +180,14 @@ struct nl_cluster_disk nl_cluster_disk(struct nl_cluster *cluster, uint64_t id) 
 
 // ---- who could lead ------------------------------------------------------------------
 
-// Returns how suitable a peer is as leader. A node of an earlier version reports no status, so it
-// counts as unfit only if it recently received leadership and did not keep it.
-static enum nl_fitness get_peer_fitness(const struct nl_link *link, uint64_t now_ms) {
-    if (link->disk.known) {
-        return link->retires     ? NL_UNFIT
-               : link->disk.full ? NL_NO_ROOM
-               : link->line_slow ? NL_LINE_SLOW
-                                 : NL_FIT;
+static enum nl_fitness get_peer_fitness(const struct nl_link *link) {
+    if (link->retires) {
+        return NL_UNFIT;
     }
-    bool gave_it_back = link->handed_ms != 0 && now_ms < link->handed_ms + HANDED_MS;
-    return gave_it_back ? NL_UNFIT : NL_FIT_MAYBE;
+    if (link->disk.full) {
+        return NL_NO_ROOM;
+    }
+    return link->line_slow ? NL_LINE_SLOW : NL_FIT;
 }
 
 // Returns the best fitness among the other voters that respond, excluding the node `but`.
@@ -201,8 +197,8 @@ static enum nl_fitness get_best_peer_fitness(struct nl_cluster *cluster, uint64_
     for (size_t i = 0; i < cluster->n_links; i++) {
         const struct nl_link *link = cluster->links[i];
         if (link->member->id != but && is_responding(link, now_ms) &&
-            is_voter(cluster, link->member->id) && get_peer_fitness(link, now_ms) > best) {
-            best = get_peer_fitness(link, now_ms);
+            is_voter(cluster, link->member->id) && get_peer_fitness(link) > best) {
+            best = get_peer_fitness(link);
         }
     }
     return best;
@@ -217,7 +213,7 @@ static uint64_t find_best_successor(struct nl_cluster *cluster, enum nl_fitness 
         const struct nl_link *link = cluster->links[i];
         uint64_t id = link->member->id;
         uint64_t match = nl_raft_match(cluster->raft, id);
-        enum nl_fitness fitness = get_peer_fitness(link, now_ms);
+        enum nl_fitness fitness = get_peer_fitness(link);
         if (!is_voter(cluster, id) || fitness < least || match == 0 ||
             nl_raft_seen_ms(cluster->raft, id) + silent_ms_max <= now_ms) {
             continue;
@@ -232,18 +228,15 @@ static uint64_t find_best_successor(struct nl_cluster *cluster, enum nl_fitness 
 }
 
 // Makes this node delay its candidacy, or refuse a leadership transfer, while another node would
-// lead better. A transfer from a leader of an earlier version is never refused, because that leader
-// would keep asking and accept no writes meanwhile. In that case this node accepts leadership and
-// passes it on.
+// lead better.
 static void update_candidacy(struct nl_cluster *cluster) {
-    const struct nl_link *leader = nl_link_of(cluster, cluster->info.leader);
     enum nl_fitness other = get_best_peer_fitness(cluster, cluster->info.leader);
     bool slow = is_connection_slow(cluster, nl_clock_mono_ms());
     bool late = ((cluster->disk_full || cluster->retires) && other >= NL_LINE_SLOW) ||
-                (slow && other >= NL_FIT_MAYBE);
-    bool can_choose = leader != NULL && leader->disk.known;
+                (slow && other == NL_FIT);
+    bool follows = nl_link_of(cluster, cluster->info.leader) != NULL;
     nl_raft_hold_back(cluster->raft, late,
-                      can_choose && (cluster->retires || (cluster->disk_full && other == NL_FIT)));
+                      follows && (cluster->retires || (cluster->disk_full && other == NL_FIT)));
 }
 
 // ---- the hand-over -------------------------------------------------------------------
@@ -292,7 +285,6 @@ static void step_down_tick(struct nl_cluster *cluster, uint64_t now_ms) {
         s->asked ? 0 : find_best_successor(cluster, s->least, cluster->election_timeout_ms);
     if (successor != 0) {
         s->asked = nl_raft_transfer(cluster->raft, successor, on_transferred, cluster) == NL_OK;
-        s->successor = successor;
     }
 }
 
@@ -320,11 +312,6 @@ void nl_cluster_retire(struct nl_cluster *cluster) {
 }
 
 void nl_lead_changed(struct nl_cluster *cluster) {
-    struct nl_link *link = nl_link_of(cluster, cluster->info.leader);
-    if (link != NULL && link->member->id == cluster->step_down.successor) {
-        link->handed_ms = nl_clock_mono_ms();
-        cluster->step_down.successor = 0;
-    }
     // Update the candidacy now and not at the next tick. A transfer takes less than a tick, so two
     // stopping nodes would each be leader at every tick and keep transferring leadership to each
     // other.

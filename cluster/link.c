@@ -97,7 +97,7 @@ static void request_fail(struct nl_link *link, struct nl_link_request *request,
 static bool send_side(struct nl_link *link, enum nl_link_kind kind,
                       Nodelink__V1__PeerRequest *message, uint64_t now_ms) {
     // Behind a proposal on the Link none goes beside it, so that it doesn't overtake.
-    if (!link->side || kind == NL_LINK_PING || kind == NL_LINK_CHANGE || link->on_link > 0 ||
+    if (kind == NL_LINK_PING || kind == NL_LINK_CHANGE || link->on_link > 0 ||
         now_ms < link->side_at_ms) {
         return false;
     }
@@ -242,7 +242,7 @@ static void ping(struct nl_link *link, uint64_t now_ms) {
     }
 }
 
-// Opens the detour and keeps it open. A node of an earlier version drops this, so it never answers.
+// Opens the detour and keeps it open.
 static void ping_detour(struct nl_link *link, uint64_t now_ms) {
     Nodelink__V1__PeerRequest message;
     Nodelink__V1__PeerPing body;
@@ -315,7 +315,7 @@ static void on_ping_reply(struct nl_link *link, const struct nl_link_request *re
                                                    .trip_ms = link->heard_ms - request->sent_ms,
                                                    .applied = reply->applied,
                                                    .commit = link->cluster->info.commit});
-    if (reply->time_ms != 0 && link->heard_ms <= request->sent_ms + CLOCK_AGE_MS_MAX) {
+    if (link->heard_ms <= request->sent_ms + CLOCK_AGE_MS_MAX) {
         link->clock_known = true;
         link->clock_ahead_ms = reply->time_ms - link->heard_ms;
     }
@@ -351,7 +351,7 @@ static void on_reply(struct nl_link *link, const Nodelink__V1__PeerReply *reply,
         on_read_reply(link, request, reply);
     } else if (request->kind == NL_LINK_CHANGE) {
         nl_change_answered(link->cluster, request->change_id, reply->changed);
-    } else {
+    } else if (reply->code == NODELINK__V1__PEER_REPLY__CODE__OK) {  // BUSY reports no status
         on_ping_reply(link, request, reply);
     }
     request_drop(link, request);
@@ -376,7 +376,6 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     }
     link->ready = true;
     link->reached_ms = nl_clock_mono_ms();
-    link->side = link->side || reply->side;
     on_reply(link, reply, link->reached_ms);
     nl_rpc_message_free(message);
 }
@@ -396,7 +395,7 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
                status->message, NULL);
     }
     link->call = NULL;
-    link->ready = link->side = false;
+    link->ready = false;
     link->rejected = status->code == NL_RPC_UNAUTHENTICATED;
     link->retry_at_ms = nl_clock_mono_ms() + RETRY_MS;
     DL_FOREACH_SAFE (link->requests, request, next) {

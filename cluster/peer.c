@@ -44,11 +44,6 @@ uint64_t nl_peer_id_of(const struct nl_rpc_call *call) {
     return text != NULL && nl_parse_u64(text, &id) == NL_OK ? id : 0;
 }
 
-static bool is_call_of(const struct nl_rpc_call *call, const char *method) {
-    const char *name = strrchr(nl_rpc_call_method(call), '/');
-    return name != NULL && strcmp(name + 1, method) == 0;
-}
-
 static bool fits(const struct nl_cluster *cluster, uint64_t id, const char *given,
                  const uint8_t *secret, size_t secret_len) {
     char want[2 * NL_SHA256_LEN + 1];
@@ -60,7 +55,8 @@ static const char *why_not(const struct nl_cluster *cluster, const struct nl_rpc
     const char *given = nl_rpc_call_metadata(call, NL_METADATA_PEER_AUTH);
     uint64_t id = nl_peer_id_of(call);
     // A node that lost its disk has lost the incarnation, too, and may be known under a later id.
-    bool returns = is_call_of(call, "ChangeMember");
+    const char *method = basename(nl_rpc_call_method(call));
+    bool returns = strcmp(method, "ChangeMember") == 0;
     if (cluster->secret_len == 0) {
         return "this node has no peer secret";
     }
@@ -75,7 +71,7 @@ static const char *why_not(const struct nl_cluster *cluster, const struct nl_rpc
     // Who was removed meanwhile hears so on its Link, and who was added and isn't known here yet
     // may know newer members: serve.c answers their pings, and nothing else.
     if (id == cluster->id ||
-        (nl_cluster_member_of(cluster, id) == NULL && !returns && !is_call_of(call, "Link"))) {
+        (nl_cluster_member_of(cluster, id) == NULL && !returns && strcmp(method, "Link") != 0)) {
         return "not a member of this cluster";
     }
     if (nl_rpc_call_peer_is_client_only(call)) {
@@ -298,7 +294,6 @@ void nl_cluster_status(struct nl_cluster *cluster, struct nl_cluster_status *ret
         .quorum = has_quorum(cluster),
         .disk_full = cluster->disk_full,
         .fsync_p99_us = cluster->append_p99_us,
-        .proposals_in_flight = nl_core_pending(cluster->proposer.core),
         .snapshots_taken = info->snapshots_taken,
         .loop_lag_us = nl_loop_lag_recent(&cluster->lag.second),
         .loop_lag_minute_us = nl_loop_lag_recent(&cluster->lag.minute),

@@ -7,6 +7,7 @@
 #include "common/base/clock.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
+#include "common/proto/feature_version.h"
 
 enum {
     TIMEOUT_MS = 10000,
@@ -54,16 +55,13 @@ static int pack(const Nodelink__V1__Command *command, uint8_t **ret, size_t *ret
 
 uint32_t nl_cluster_rules(const struct nl_cluster *cluster, uint64_t *ret_node) {
     uint64_t nodes[NL_CLUSTER_MEMBERS_MAX], node = 0;
-    size_t n = 0;
     for (size_t i = 0; i < cluster->n_members; i++) {
-        // One that joins says what it knows when it is up; until then it doesn't hold the others
-        // back.
-        uint64_t id = cluster->members[i].id;
-        if (!cluster->members_named || nl_state_node(cluster->state, id) != NULL) {
-            nodes[n++] = id;
-        }
+        nodes[i] = cluster->members[i].id;
     }
-    uint32_t rules = nl_state_common_rules(nl_cluster_state(cluster), nodes, n, &node);
+    // Until this node has replayed the log, a member without a record may be of any version.
+    uint32_t unseen = cluster->boot_counted ? NL_FEATURE_VERSION_OLDEST : NL_STATE_RULES_UNSAID;
+    uint32_t rules =
+        nl_state_common_rules(cluster->state, nodes, cluster->n_members, unseen, &node);
     if (ret_node != NULL) {
         *ret_node = node;
     }

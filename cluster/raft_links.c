@@ -11,13 +11,6 @@ enum { TICK_MS_MAX = 100 };
 
 static_assert((int)NL_CLUSTER_MEMBERS_MAX <= (int)NL_VOTERS_MAX, "every member may be a voter");
 
-// Followers of earlier versions may send each other nothing until there is an election.
-static bool sends_keepalives(const struct nl_link *link) {
-    const struct nl_node *node = nl_state_node(link->cluster->state, link->member->id);
-    return node == NULL || nl_node_rules(node) >= NL_STATE_RULES_RUN_IDS ||
-           link->cluster->info.role == NL_RAFT_LEADER;
-}
-
 // Silence is the sum of ticks, so a pause of this process does not count against the others.
 static void count_silence(struct nl_link *link, uint64_t now_ms) {
     struct nl_raft_link *raft = &link->raft;
@@ -26,7 +19,7 @@ static void count_silence(struct nl_link *link, uint64_t now_ms) {
     raft->tick_ms = now_ms;
     raft->silent_ms += tick_ms < TICK_MS_MAX ? tick_ms : TICK_MS_MAX;
     // A node that is not yet in the Raft configuration is not expected to send anything.
-    if (seen_ms != raft->seen_ms || !sends_keepalives(link) ||
+    if (seen_ms != raft->seen_ms ||
         nl_raft_member_role(link->cluster->raft, link->member->id) == NULL) {
         raft->silent_ms = 0;
     }

@@ -171,7 +171,7 @@ static void on_ping(struct nl_serve *serve, const Nodelink__V1__PeerRequest *req
                        : role != NULL ? nl_state_proposer_boot(state, serve->node_id)
                                       : 0;
     reply.known_boot += reply.known_boot == 0 && votes && request->ping->joins;
-    reply.side = true;
+    reply.side = true;  // without it, a node of 0.5.0 does not use the side channel
     reply.time_ms = nl_clock_wall_ms();
     nl_lead_say(serve->cluster, serve->node_id, &reply);
     uint64_t heard[NL_CLUSTER_MEMBERS_MAX];

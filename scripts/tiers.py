@@ -39,7 +39,7 @@ RELEASE_ONLY = ("release_only", "style")
 REPEAT_SECONDS = 2
 LINT_SKIPPED = 77
 # Variables that make a test runner or a linter omit tests, assertions or parts of its report.
-IGNORED_VARIABLES = re.compile(r"PYTEST_.*|PYTHONOPTIMIZE|CMOCKA_.*|SHELLCHECK_OPTS|NL_RELEASE")
+IGNORED_VARIABLES = re.compile(r"PYTEST_.*|PYTHONOPTIMIZE|CMOCKA_.*|SHELLCHECK_OPTS")
 # Linux can share the processors between sessions first (autogroups, sched(7)), and each node is a
 # session. So this command gets a session of its own, and lowers that session's priority too.
 LOWEST_PRIORITY = ["sh", "-c", '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec "$@"', "sh",

@@ -1,39 +1,41 @@
 # nl_server: everything but main, so that tests link it.
 
-# Generates OUTPUT, which defines SYMBOL as the text of http/INPUT. Further arguments are the files
-# that INPUT includes.
-function(nl_embed_text output input symbol header)
-    add_custom_command(
-        OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/${output}
-        COMMAND ${NL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/http/embed-text
-            ${CMAKE_CURRENT_SOURCE_DIR}/http/${input} ${symbol} ${header}
-            ${CMAKE_CURRENT_BINARY_DIR}/${output}
-        DEPENDS http/${input} http/embed-text ${ARGN}
-        COMMENT "${input}"
-        VERBATIM)
-endfunction()
+# The web UI, which http/page.c embeds. The archives are for offline builds.
+set(NL_XTERM_ARCHIVE "$ENV{NL_XTERM_ARCHIVE}" CACHE FILEPATH "@xterm/xterm")
+set(NL_XTERM_UNICODE_ARCHIVE "$ENV{NL_XTERM_UNICODE_ARCHIVE}"
+    CACHE FILEPATH "@xterm/addon-unicode11")
+set(NL_ESBUILD_ARCHIVE "$ENV{NL_ESBUILD_ARCHIVE}" CACHE FILEPATH "@esbuild/linux-x64 or -arm64")
+set(fetch_npm ${PROJECT_SOURCE_DIR}/scripts/fetch-npm)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${fetch_npm})
+execute_process(
+    COMMAND ${CMAKE_COMMAND} -E env "NL_XTERM_ARCHIVE=${NL_XTERM_ARCHIVE}"
+        "NL_XTERM_UNICODE_ARCHIVE=${NL_XTERM_UNICODE_ARCHIVE}"
+        "NL_ESBUILD_ARCHIVE=${NL_ESBUILD_ARCHIVE}" ${fetch_npm}
+    COMMAND_ERROR_IS_FATAL ANY)
 
-file(GLOB page CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/http/page/*)
-nl_embed_text(openapi.c openapi.json nl_openapi_json server/http/openapi.h)
-nl_embed_text(page_html.c page/page.html nl_page_html server/http/page.h ${page})
-nl_embed_text(views_js.c page/views.js nl_views_js server/http/page.h ${page})
-
+set(npm ${PROJECT_SOURCE_DIR}/.deps/npm)
+set(index_html ${CMAKE_CURRENT_BINARY_DIR}/index.html)
+set(xterm_js ${CMAKE_CURRENT_BINARY_DIR}/xterm.js)
+file(GLOB page_sources CONFIGURE_DEPENDS http/page/*.js http/page/*.css http/page/*.html)
 add_custom_command(
-    OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/xterm_js.c
-    BYPRODUCTS ${CMAKE_CURRENT_BINARY_DIR}/xterm.js
-    COMMAND ${NL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/http/bundle-xterm ${NL_XTERM_DIR} xterm.js
-    COMMAND ${NL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/http/embed-text
-        xterm.js nl_xterm_js server/http/page.h xterm_js.c
-    DEPENDS ${NL_XTERM_DIR}/stamp http/bundle-xterm http/embed-text
-    COMMENT "xterm.js"
+    OUTPUT ${index_html}
+    COMMAND ${CMAKE_COMMAND} -DESBUILD=${npm}/esbuild -DOUT=${index_html}
+        -P ${CMAKE_CURRENT_SOURCE_DIR}/http/bundle-page.cmake
+    DEPENDS ${npm}/stamp http/bundle-page.cmake ${page_sources}
     VERBATIM)
+add_custom_command(
+    OUTPUT ${xterm_js}
+    COMMAND ${NL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/http/bundle-xterm ${npm} ${xterm_js}
+    DEPENDS ${npm}/stamp http/bundle-xterm
+    VERBATIM)
+set_source_files_properties(http/page.c PROPERTIES
+    COMPILE_OPTIONS --embed-dir=${CMAKE_CURRENT_BINARY_DIR}
+    OBJECT_DEPENDS "${index_html};${xterm_js}")
 
 nl_library(nl_server
     FOLDERS base auth setup jobs jobs/mistakes jobs/search agents output node uploads notify control control/config control/notify
         control/forward control/run_watch control/runs login http http/gather
     SOURCES dev.c notify.c program.c server.c server_stop.c tls_reload.c
-        ${CMAKE_CURRENT_BINARY_DIR}/openapi.c ${CMAKE_CURRENT_BINARY_DIR}/page_html.c
-        ${CMAKE_CURRENT_BINARY_DIR}/views_js.c ${CMAKE_CURRENT_BINARY_DIR}/xterm_js.c
     LINK nl_cluster nl_state nl_rpc nl_http nl_json nl_health nl_contexts nl_tree nl_trace nl_mistakes nl_selector nl_base nl_docker_rules nl_proto nl::uv nl::xxhash
     PRIVATE_LINK nl::curl nl::glib nl::zlib)
 

@@ -18,6 +18,7 @@
 #include "common/base/fs.h"
 #include "common/base/log.h"
 #include "common/base/safe_text.h"
+#include "common/base/secret.h"
 #include "common/base/text.h"
 #include "common/config/config.h"
 #include "common/metrics/process.h"
@@ -598,10 +599,7 @@ void nl_program_close(struct nl_program *p) {
         assert(rv == 0);
     }
     nl_tls_files_unguard();
-    if (p->secret != NULL) {
-        explicit_bzero(p->secret, strlen(p->secret));
-        free(p->secret);
-    }
+    nl_free_secret(p->secret);
     if (p->pid_fd > 0) {
         unlink(p->settings.pid_file);
         close(p->pid_fd);

@@ -2,7 +2,7 @@
 nl_library(nl_docker_op
     SOURCES json_answer.c json_body.c json_login.c last.c mux.c op.c op_exec.c op_leftovers.c op_log.c
         op_pull.c op_remarks.c op_run.c op_simple.c op_stream.c resume.c
-    LINK nl_base nl_docker_rules nl_proto PRIVATE_LINK nl::jansson)
+    LINK nl_base nl_docker_rules nl_proto PRIVATE_LINK nl::jansson nl::curl)
 
 # For their tests, too.
 nl_library(nl_docker_login SOURCES login.c LINK nl_docker_op nl_base)

@@ -16,12 +16,7 @@ static json_t *load(const uint8_t *data, size_t len) {
 
 static void copy_text(char *out, size_t size, json_t *value) {
     const char *text = json_string_value(value);
-    size_t n = text == NULL ? 0 : strlen(text);
-    n = n < size ? n : size - 1;
-    while (n > 0 && text[n] != '\0' && ((unsigned char)text[n] & 0xc0) == 0x80) {
-        n--;  // not within a character
-    }
-    snprintf(out, size, "%.*s", (int)n, text == NULL ? "" : text);
+    nl_text_format(out, size, "%s", text == NULL ? "" : text);
 }
 
 // Sentences go into logs and tables: one line.
@@ -36,10 +31,7 @@ void dk_json_error(const uint8_t *data, size_t len, char *out, size_t size) {
     copy_text(out, size, json_object_get(value, "message"));
     json_decref(value);
     if (out[0] == '\0' && len > 0) {
-        size_t n = len < size ? len : size - 1;
-        while (n > 0 && n < len && (data[n] & 0xc0) == 0x80) {
-            n--;  // not within a character
-        }
+        size_t n = len < size ? len : nl_text_whole_len((const char *)data, size - 1);
         snprintf(out, size, "%.*s", (int)n, (const char *)data);
         if (!nl_text_utf8_ok(out, strlen(out))) {
             snprintf(out, size, "(an answer that is no text)");

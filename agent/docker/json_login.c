@@ -8,8 +8,8 @@
 #include <string.h>
 
 #include "agent/docker/json.h"
+#include "common/base/crypto.h"
 #include "common/base/err.h"
-#include "common/base/json_text.h"
 
 static const char TOKEN_USER[] = "<token>";  // user name for an identity token
 
@@ -20,48 +20,27 @@ static const char *get_string_field(json_t *object, const char *key) {
 
 // ---- base64 ----------------------------------------------------------------
 
-// The caller frees the result. Returns NULL if the text is not valid base64.
+// The caller frees the result. Returns NULL if the text is not base64. Padding is optional.
 static char *decode_base64(const char *text) {
-    static const char DIGITS[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    char *out = malloc(strlen(text) + 1);
-    unsigned word = 0, bits = 0;
-    size_t n = 0;
-    for (; out != NULL && *text != '\0' && *text != '='; text++) {
-        const char *digit = strchr(DIGITS, *text);
-        if (digit == NULL) {
-            free(out);
-            return NULL;
-        }
-        word = (word << 6 | (unsigned)(digit - DIGITS)) & 0xffff;
-        bits += 6;
-        if (bits >= 8) {
-            bits -= 8;
-            out[n++] = (char)(word >> bits & 0xff);
-        }
+    int len = (int)strcspn(text, "=");
+    char *padded = nullptr;
+    uint8_t *data = nullptr;
+    size_t size;
+    if (asprintf(&padded, "%.*s%.*s", len, text, (4 - len % 4) % 4, "===") < 0) {
+        return nullptr;
     }
-    if (out != NULL) {
-        out[n] = '\0';
-    }
-    return out;
+    int rv = nl_base64_decode(padded, &data, &size);
+    free(padded);
+    return rv == NL_OK ? (char *)data : nullptr;
 }
 
 // Encodes `value` as URL-safe base64 and takes ownership of it.
 static char *encode_json_base64(json_t *value) {
-    char *json = json_dumps(value, JSON_COMPACT), *out = NULL;
-    struct nl_buf text;
-    nl_buf_init(&text, 0);
-    if (json != NULL && nl_json_append_base64(&text, json, strlen(json)) == NL_OK) {
-        text.data[text.len - 1] = '\0';
-        out = strdup((const char *)text.data + 1);  // skip the opening quote
+    char *json = json_dumps(value, JSON_COMPACT);
+    char *out = json != NULL ? malloc(NL_BASE64_SIZE(strlen(json))) : NULL;
+    if (out != NULL) {
+        nl_base64url_encode(json, strlen(json), out);
     }
-    for (char *at = out; at != NULL && *at != '\0'; at++) {
-        if (*at == '+') {
-            *at = '-';
-        } else if (*at == '/') {
-            *at = '_';
-        }
-    }
-    nl_buf_close(&text);
     free(json);
     json_decref(value);
     return out;

@@ -1,4 +1,5 @@
 #include <assert.h>
+#include <curl/curl.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -112,24 +113,8 @@ unsigned long long dk_seconds(uint64_t ms) {
 }
 
 char *dk_escape(const char *text) {
-    static const char hex[] = "0123456789ABCDEF";
-    char *out = text == NULL ? NULL : need(malloc(3 * strlen(text) + 1)), *at = out;
-    for (; text != NULL && *text != '\0'; text++) {
-        unsigned char c = (unsigned char)*text;
-        bool plain = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
-                     c == '-' || c == '_' || c == '.';
-        if (plain) {
-            *at++ = (char)c;
-        } else {
-            *at++ = '%';
-            *at++ = hex[c >> 4];
-            *at++ = hex[c & 15];
-        }
-    }
-    if (at != NULL) {
-        *at = '\0';
-    }
-    return out;
+    // curl_free is free, because nothing replaces libcurl's allocator.
+    return text != NULL ? need(curl_easy_escape(nullptr, text, 0)) : NULL;
 }
 
 // ---- the end ---------------------------------------------------------------

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "agent/docker/op_internal.h"
+#include "common/base/text.h"
 
 static const char PREFIX[] = "WARNING: ";
 static const char OMITTED[] = "WARNING: further warnings of the Docker engine were omitted\n";
@@ -65,10 +66,7 @@ static void append(struct dk_op *op, const char *text, size_t len) {
     if (used + len < sizeof op->reason) {
         return;
     }
-    size_t end = sizeof op->reason - sizeof CUT;
-    while (end > 0 && ((unsigned char)op->reason[end] & 0xc0) == 0x80) {
-        end--;
-    }
+    size_t end = nl_text_whole_len(op->reason, sizeof op->reason - sizeof CUT);
     memcpy(op->reason + end, CUT, sizeof CUT);
     op->reason_cut = true;
 }

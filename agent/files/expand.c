@@ -36,7 +36,8 @@ static const char *find_home(const char *operand, size_t len) {
         snprintf(name, sizeof name, "%.*s", (int)(len - 1), operand + 1);
         const struct passwd *user = len == 1 ? getpwuid(geteuid()) : getpwnam(name);
         if (user == NULL) {
-            report_error(operand, NL_TREE_NO_USER "; write ./~ for a name that starts with ~");
+            report_error(operand,
+                         "no such user on this host; write ./~ for a name that starts with ~");
             failure.cause = NL_TREE_CAUSE_NOT_FOUND;
             return NULL;
         }
@@ -129,13 +130,6 @@ static bool add_glob_matches(struct nl_files_paths *paths, const char *operand, 
     return ok;
 }
 
-// Replaces an operand that means "the contents of this directory" with the directory's real path,
-// because older clients do not accept NL_TREE_CONTENTS.
-static char *resolve_literal_source(const char *operand) {
-    char *real = nl_tree_path_is_contents(operand) ? realpath(operand, NULL) : NULL;
-    return real != NULL ? real : strdup(operand);
-}
-
 // Returns true if the path exists literally. An existing report[1].pdf is then not treated as a
 // pattern, even if report1.pdf also exists.
 static bool literal_path_exists(const char *home, const char *rest) {
@@ -161,9 +155,7 @@ static bool add_source(struct nl_files_paths *paths, const char *operand,
         !add_glob_matches(paths, operand, home, rest)) {
         return false;
     }
-    return paths->n > before || append_path(paths, operand,
-                                            flags->expand ? join_path(home, rest, false)
-                                                          : resolve_literal_source(operand));
+    return paths->n > before || append_path(paths, operand, join_path(home, rest, false));
 }
 
 static bool add_sources(struct nl_files_paths *paths, char *const *operands, size_t n,

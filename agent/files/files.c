@@ -349,7 +349,7 @@ static int receive_files(int argc, char **argv) {
 
 int nl_files_receive(int argc, char **argv) {
     int rc = receive_files(argc, argv);
-    // Released clients take any JSON object for the totals. With --key, they take any first line
+    // Clients take any JSON object for the totals. With --key, they take any first line
     // for the position.
     if (rc == EXIT_FAILED && !has_printed_totals && flags.key == NULL && !flags.survey) {
         printf("\"%s\"\n", nl_tree_cause_name(cause));
@@ -382,8 +382,7 @@ static const char *read_line(void *user) {
     return end != NULL ? line : NULL;
 }
 
-// Reads what the client requests. A client that passes --from already has some of the files. An
-// older client sends no request and closes the input at once.
+// Reads what the client requests. A client that passes --from already has some of the files.
 static void read_client_request(struct nl_tree_source *source) {
     const char *request = flags.from != NULL ? read_line(NULL) : NULL;
     if (request != NULL && strcmp(request, NL_TREE_REQUEST_COMPARE) == 0) {

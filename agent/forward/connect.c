@@ -13,6 +13,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/base/io.h"
 #include "common/base/thread.h"
 #include "common/config/value.h"
 #include "common/forward/mux.h"
@@ -65,26 +66,6 @@ static int connect_to_target(const char *target) {
     return target[0] == '/' ? connect_unix(target) : connect_tcp(target);
 }
 
-static ssize_t read_chunk(int fd, char *data) {
-    ssize_t n;
-    do {
-        n = read(fd, data, PIECE);
-    } while (n < 0 && errno == EINTR);
-    return n;
-}
-
-static bool write_all(int fd, const char *data, size_t len) {
-    while (len > 0) {
-        ssize_t n = write(fd, data, len);
-        if (n < 0 && errno != EINTR) {
-            return false;
-        }
-        data += n > 0 ? n : 0;
-        len -= n > 0 ? (size_t)n : 0;
-    }
-    return true;
-}
-
 // ---- one connection --------------------------------------------------------
 
 // The thread that copies standard input to the target. Returns NULL, or non-NULL if a write failed.
@@ -95,7 +76,8 @@ static void *copy_to_target(void *user) {
     static int error;
     const struct connection *c = user;
     ssize_t n;
-    while ((n = read_chunk(STDIN_FILENO, data)) > 0 && write_all(c->fd, data, (size_t)n)) {
+    while ((n = TEMP_FAILURE_RETRY(read(STDIN_FILENO, data, PIECE))) > 0 &&
+           nl_write_all(c->fd, data, (size_t)n)) {
     }
     if (n < 0) {
         exit_with_error(c->target, "read the data for");
@@ -109,13 +91,13 @@ static void copy_from_target(const struct connection *c) {
     static char frame[NL_FORWARD_HEADER + PIECE];
     ssize_t n;
     do {
-        n = read_chunk(c->fd, frame + NL_FORWARD_HEADER);
+        n = TEMP_FAILURE_RETRY(read(c->fd, frame + NL_FORWARD_HEADER, PIECE));
         if (n < 0) {
             exit_with_error(c->target, "read from");
         }
         uint32_t len = htonl((uint32_t)n);
         memcpy(frame, &len, sizeof len);
-        if (!write_all(STDOUT_FILENO, frame, NL_FORWARD_HEADER + (size_t)n)) {
+        if (!nl_write_all(STDOUT_FILENO, frame, NL_FORWARD_HEADER + (size_t)n)) {
             exit_with_error(c->target, "pass on the data from");
         }
     } while (n > 0);
@@ -177,7 +159,7 @@ static void on_open_request(void *user, uint16_t id) {
 // for one of its sockets before it continues to read.
 static void send_to_client(void *user, const uint8_t *data, size_t len) {
     const struct tunnel *t = user;
-    if (!write_all(STDOUT_FILENO, (const char *)data, len)) {
+    if (!nl_write_all(STDOUT_FILENO, data, len)) {
         exit_with_error(t->target, "pass on the data from");
     }
 }
@@ -189,7 +171,7 @@ static void on_client_readable(uv_poll_t *handle, int status, int events) {
     const struct tunnel *t = handle->data;
     (void)status;
     (void)events;
-    ssize_t n = read_chunk(STDIN_FILENO, data);
+    ssize_t n = TEMP_FAILURE_RETRY(read(STDIN_FILENO, data, PIECE));
     if (n == 0 && nl_mux_count(t->mux) == 0) {
         _exit(0);
     }

@@ -20,7 +20,7 @@ int nl_join_conf_read(const struct nl_join_files *files, struct nl_join_conf *re
             "# Written by `nodelink-agent join`. See `nodelink-agent --help` for all settings.\n");
         return 0;
     }
-    return rv == NL_OK ? 0 : nl_join_fail(1, "%s: %s", files->conf, nl_strerror(rv));
+    return rv == NL_OK ? 0 : nl_join_fail(1, "%s: %s", files->conf, nl_textfile_problem(rv));
 }
 
 // Returns the start of the line's value, or NULL if the line has another key.

@@ -11,6 +11,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/secret.h"
 #include "common/config/textfile.h"
 #include "common/net/firewall.h"
 #include "common/proto/messages.h"
@@ -51,8 +52,7 @@ static int derive_token(const struct nl_join_files *files, char **ret) {
     }
     nl_join_origin(files, origin);
     nl_hmac_sha256(seed, strlen(seed), origin, strlen(origin), digest);
-    explicit_bzero(seed, strlen(seed));
-    free(seed);
+    nl_free_secret(seed);
     for (size_t i = 0; i < TOKEN_LETTERS; i++) {
         letters[i] = LETTERS[digest[i] % (sizeof LETTERS - 1)];
     }
@@ -323,13 +323,6 @@ static void print_result(const struct enrollment *e, bool again, bool servers_on
     }
 }
 
-static void free_secret(char *text) {
-    if (text != NULL) {
-        explicit_bzero(text, strlen(text));
-    }
-    free(text);
-}
-
 int nl_join_enroll(struct nl_join *j, enum nl_join_history history,
                    const struct nl_link_settings *old) {
     struct enrollment e = {.j = j, .history = history, .old = old, .name = j->name};
@@ -363,8 +356,8 @@ int nl_join_enroll(struct nl_join *j, enum nl_join_history history,
         }
         nl_rpc_message_free(&e.reply->base);
     }
-    free_secret(e.token);
-    free_secret(e.key);
+    nl_free_secret(e.token);
+    nl_free_secret(e.key);
     free(e.csr);
     return rc;
 }

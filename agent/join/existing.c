@@ -26,7 +26,8 @@ struct existing {
     struct nl_rpc_answer answer;
 };
 
-// Nodes that are too old for the check have at least passed the TLS handshake.
+// The agent's present server may be a stock server, which lacks the check but has passed the TLS
+// handshake.
 static bool is_accepted(const struct nl_rpc_answer *answer) {
     return answer->code == NL_RPC_OK || answer->code == NL_RPC_UNIMPLEMENTED;
 }
@@ -163,9 +164,6 @@ static int keep_identity(struct existing *e, bool new_trust) {
     struct nl_join *j = e->j;
     const char *agent = e->settings->agent_id;
     struct nl_rpc_answer own = {.code = NL_RPC_UNAVAILABLE};
-    if (e->answer.code == NL_RPC_UNIMPLEMENTED) {
-        nl_join_fail(0, "note: the nodes are too old to check the token of agent %s", agent);
-    }
     if (e->shared < j->n_servers && !new_trust) {
         nl_joined_check(&e->own, &own);
     }
@@ -298,7 +296,6 @@ static int follow_token(struct existing *e) {
         case NL_RPC_PERMISSION_DENIED:
             return enroll_copy(e, &host, &e->answer);
         case NL_RPC_UNAUTHENTICATED:
-        case NL_RPC_UNIMPLEMENTED:
             return nl_join_enroll(e->j, history, e->settings);
         default:
             return UNDECIDED;
@@ -335,10 +332,9 @@ static int try_once(struct existing *e) {
     if (nl_joined_is_copy(e->via, &e->answer)) {
         return enroll_copy(e, e->via, &e->answer);
     }
-    if (is_accepted(&e->answer)) {
-        return keep_identity(e, false);
-    }
     switch (e->answer.code) {
+        case NL_RPC_OK:
+            return keep_identity(e, false);
         case NL_RPC_UNAUTHENTICATED:
             // Without TLS, only the addresses tell two clusters apart.
             return enroll_refused_host(

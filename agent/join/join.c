@@ -12,6 +12,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/secret.h"
 #include "common/base/text.h"
 #include "common/config/textfile.h"
 #include "common/net/proxy.h"
@@ -92,8 +93,7 @@ static int read_join_token(struct nl_join *j) {
     }
     text[strcspn(text, " \r\n\t")] = '\0';
     int rv = nl_join_token_parse(text, &j->token);
-    explicit_bzero(text, strlen(text));
-    free(text);
+    nl_free_secret(text);
     return rv == NL_OK ? 0
                        : nl_join_fail(2,
                                       "the join token is incomplete or malformed; it must start "

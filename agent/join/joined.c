@@ -13,6 +13,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/safe_text.h"
+#include "common/base/secret.h"
 #include "common/base/text.h"
 #include "common/config/config.h"
 #include "common/config/textfile.h"
@@ -55,7 +56,7 @@ int nl_joined_find_servers(struct nl_joined *host) {
     }
     host->n_servers = host->known.count;
     nl_link_cache_close(&cache);
-    nl_link_server_list_close(&list);
+    nl_config_list_close(&list);
     return rv == NL_OK ? 0 : nl_join_fail(1, "no memory");
 }
 
@@ -82,8 +83,7 @@ int nl_joined_avoid_abandoned(struct nl_joined *host) {
         return 0;  // the first call reports it
     }
     nl_link_incarnation_owner(token, owner);
-    explicit_bzero(token, strlen(token));
-    free(token);
+    nl_free_secret(token);
     nl_incarnations_load(s->state_dir, owner, &record);
     nl_incarnations_header(&record, host->incarnations);
     size_t kept = 0;
@@ -209,8 +209,7 @@ bool nl_joined_ask(const struct nl_joined *host, const struct nl_rpc_tls *tls, c
                                             .request = request,
                                             .metadata = metadata};
     bool ok = nl_rpc_first_reply(&call, ret);
-    explicit_bzero(token, strlen(token));
-    free(token);
+    nl_free_secret(token);
     return ok;
 }
 

@@ -54,7 +54,7 @@ void nl_joined_check(const struct nl_joined *host, struct nl_rpc_answer *ret);
 // because another attempt to connect would undo it. Prints a warning if no node answers.
 void nl_joined_depart(const struct nl_joined *host);
 // Returns whether this answer to nl_joined_check means that the machine is a copy. host->copied
-// decides if the cluster does not know the agent or is too old to judge.
+// decides if the cluster does not know the agent or the server is a stock server.
 bool nl_joined_is_copy(const struct nl_joined *host, const struct nl_rpc_answer *answer);
 bool nl_joined_is_unreachable(const struct nl_rpc_answer *answer);
 // Loads the configuration file. Returns an exit code. The caller closes *ret in any case.

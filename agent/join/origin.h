@@ -1,5 +1,5 @@
 // Asks nl_identity_judge whether this machine is a copy, without the cluster. The answer decides
-// only if the cluster does not know the agent or is too old to judge, and is evidence otherwise.
+// only if the cluster does not know the agent or cannot judge, and is evidence otherwise.
 //
 // Two descriptions of the original exist. The link process keeps the one that the cluster last
 // accepted, so changes that are years apart do not add up. For an agent that has not connected,

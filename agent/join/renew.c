@@ -251,9 +251,7 @@ static int prove_and_save(struct nl_joined *host, const Nodelink__V1__Connection
     if (renewed == NULL) {
         return nl_join_fail(1, "no memory");
     }
-    // A node that is too old for the check has at least completed the handshake.
-    if (!nl_joined_ask(host, &renewed->tls, "CheckAgent", &request.base, &answer) &&
-        answer.code != NL_RPC_UNIMPLEMENTED) {
+    if (!nl_joined_ask(host, &renewed->tls, "CheckAgent", &request.base, &answer)) {
         rc = nl_join_fail(1, "the renewed certificate or CA of agent %s does not work: %s",
                           old->agent_id, answer.text);
     }

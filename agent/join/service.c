@@ -33,8 +33,7 @@ enum {
     CONNECT_PAUSE_MS = 100,
     CONNECT_PAUSES = 60000 / CONNECT_PAUSE_MS,
     REFUSED_PAUSES = 5000 / CONNECT_PAUSE_MS,  // another node may still accept the agent
-    SILENT_PAUSES = 10000 / CONNECT_PAUSE_MS,
-    UNIT_PAUSES = 1000 / CONNECT_PAUSE_MS,  // between checks that the service still runs
+    UNIT_PAUSES = 1000 / CONNECT_PAUSE_MS,     // between checks that the service still runs
     OPEN_DIRS_MAX = 8,
     SUBDIRS_MAX = 1000,
     CHILDREN_BYTES_MAX = 64 * 1024,
@@ -257,7 +256,7 @@ int nl_join_service_await(const struct nl_join_service *service, uint64_t since_
                           uint64_t until_ms) {
     const struct nl_unit unit = unit_of(service);
     struct nl_link_probe_answer answer;
-    unsigned refused = 0, silent = 0;
+    unsigned refused = 0;
     for (unsigned n = 1;; n++) {
         ask_agent(service, &answer);
         if (answer.state == NL_LINK_PROBE_CONNECTED) {
@@ -268,15 +267,6 @@ int nl_join_service_await(const struct nl_join_service *service, uint64_t since_
         refused = answer.state == NL_LINK_PROBE_REFUSED ? refused + 1 : 0;
         if (refused >= REFUSED_PAUSES) {
             return report_failure(service, since_ms, "the cluster refuses it", answer.reason);
-        }
-        bool is_silent =
-            answer.state == NL_LINK_PROBE_NO_ANSWER && signal_link(service->state_dir, 0) != 0;
-        silent = is_silent ? silent + 1 : 0;
-        if (silent >= SILENT_PAUSES) {
-            nl_unit_report_running(&unit);
-            return nl_join_fail(0,
-                                "note: the agent does not report whether it is connected, and "
-                                "may be of an older version. Check `nodelink agent list`");
         }
         if (n % UNIT_PAUSES == 0 && unit_state(service) != NL_UNIT_RUNS) {
             return report_failure(service, since_ms, "it has stopped", "");

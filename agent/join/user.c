@@ -68,19 +68,9 @@ static int separate_credentials(struct nl_join *j, struct nl_join_files *flat) {
     return rc == 0 ? move_credential(j, "tls-key-file", flat->key, files->key, 0600) : rc;
 }
 
-// Older agents look for the configuration file beside the credentials when they renew them.
-static int link_configuration(const struct nl_join_files *files) {
-    char path[PATH_MAX];
-    snprintf(path, sizeof path, "%s/agent.conf", files->credentials);
-    return symlink("../agent.conf", path) == 0 || errno == EEXIST
-               ? 0
-               : nl_join_fail(1, "%s: can't be created: %s", path, strerror(errno));
-}
-
 static int hand_over_files(struct nl_join *j, const char *state_dir, struct nl_account to) {
     struct nl_join_files flat = {0};
     int rc = j->files.separate ? 0 : separate_credentials(j, &flat);
-    rc = rc == 0 ? link_configuration(&j->files) : rc;
     rc = rc == 0 ? give_directory(j->files.credentials, to, true) : rc;
     if (rc == 0 && access(j->files.conf, F_OK) == 0) {
         j->conf.changed = true;  // the file needs the user's group

@@ -13,7 +13,7 @@ struct nl_link_clock {
     int64_t cluster_ms, reported_ms;
 };
 
-// Reads the cluster's time from the response headers. Older nodes and other servers send none.
+// Reads the cluster's time from the response headers. Stock servers send none.
 void nl_link_clock_on_headers(struct nl_link_clock *clock, const struct nl_rpc_call *call);
 // As nl_rpc_call_send. Adds this host's time to the first message, and again after the clock was
 // set. Logs a warning if that time is wrong.

@@ -131,7 +131,27 @@ static bool try_values_as_state_dir(struct search *s, char *text) {
     return found;
 }
 
-static bool find_saved_copy(struct search *s, char *text) {
+// The file may have been refused because it is not UTF-8. Without its NULs, even a file in UTF-16
+// shows the state directory.
+static bool try_file_for_state_dir(struct search *s) {
+    char *text = NULL;
+    size_t len = 0, kept = 0;
+    if (nl_fs_is_special(s->file) || nl_fs_read(s->file, FILE_BYTES_MAX, &text, &len) != NL_OK) {
+        return false;
+    }
+    for (size_t i = 0; i < len; i++) {
+        text[kept] = text[i];
+        kept += text[i] != '\0';
+    }
+    char *clean = NULL;
+    text[kept] = '\0';
+    bool found =
+        nl_textfile_clean(text, kept, &clean) == NL_OK && try_values_as_state_dir(s, clean);
+    free(clean);
+    return found;
+}
+
+static bool find_saved_copy(struct search *s) {
     for (int i = 1; i < s->argc; i++) {
         const char *equals = strchr(s->argv[i], '=');
         if (try_saved_copy_in_dir(s, equals != NULL ? equals + 1 : s->argv[i])) {
@@ -139,7 +159,7 @@ static bool find_saved_copy(struct search *s, char *text) {
         }
     }
     return try_saved_copy_in_dir(s, getenv("NODELINK_AGENT_STATE_DIR")) ||
-           try_values_as_state_dir(s, text) || try_saved_copy_in_dir(s, NL_LINK_STATE_DIR);
+           try_file_for_state_dir(s) || try_saved_copy_in_dir(s, NL_LINK_STATE_DIR);
 }
 
 void nl_link_config_save(struct nl_link_config *config, const char *state_dir) {
@@ -172,23 +192,18 @@ int nl_link_config_load(struct nl_link_config *config, struct nl_link_settings *
     file = file != NULL ? file : nl_config_file_arg(argc, argv, NL_LINK_CONFIG_ENV);
     char *text = NULL;
     int rv = load_settings_and_text(ret, file, argc, argv, &text, error);
-    // A released agent saved no profile, and may have been running on the copy.
+    // An agent before 0.5.0 saved no profile, and may have been running on the copy.
     bool usable = rv == NL_OK && can_connect(ret, &config->proven, error);
     struct search search = {.file = file, .argc = argc, .argv = argv};
     // Fall back to the saved copy only if the file exists. A deleted file means that the agent
     // should not start.
-    if (!usable && file != NULL && access(file, F_OK) == 0) {
-        char *values = text != NULL ? strdup(text) : NULL;
-        bool found = find_saved_copy(&search, values);
-        free(values);
-        if (found) {
-            free(text);
-            nl_link_settings_close(ret);
-            *ret = search.found;
-            config->proven = search.proven;
-            set_error(config, error->text);
-            return NL_OK;
-        }
+    if (!usable && file != NULL && access(file, F_OK) == 0 && find_saved_copy(&search)) {
+        free(text);
+        nl_link_settings_close(ret);
+        *ret = search.found;
+        config->proven = search.proven;
+        set_error(config, error->text);
+        return NL_OK;
     }
     config->unsaved = text;
     // The token and the TLS files may still be created later.

@@ -874,7 +874,7 @@ int nl_link_run(struct nl_link_settings *settings, const struct nl_link_config *
     nl_link_core_free(l->core);
     nl_link_profiles_close(&l->profiles);
     nl_link_dir_close(&l->dir);
-    nl_link_supervisor_args_free(l->supervisor_args);
+    nl_text_list_free(l->supervisor_args);
     free(l->supervisor_log);
     free(l->self_exe);
     nl_link_settings_close(&l->settings);

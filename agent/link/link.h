@@ -12,9 +12,8 @@ int nl_link_run(struct nl_link_settings *settings, const struct nl_link_config *
                 char **argv);
 
 // argv of the supervisor that these settings want; owned, ended with NULL, free with
-// nl_link_supervisor_args_free. NULL: no memory.
+// nl_text_list_free. NULL: no memory.
 char **nl_link_supervisor_args(const struct nl_link_settings *settings, const char *self_exe,
                                const char *state_dir);
-void nl_link_supervisor_args_free(char **args);
 
 #endif

@@ -164,13 +164,6 @@ struct nl_link_profile *nl_link_profile_fallback(struct nl_link_profile *proven,
     return fallback;
 }
 
-static bool is_header_value(const char *text) {
-    while (*text >= ' ' && *text <= '~') {
-        text++;
-    }
-    return *text == '\0';
-}
-
 // A shared CA is not enough, because a public CA vouches for many clusters.
 static bool have_same_cluster(const struct nl_link_profile *a, const struct nl_link_profile *b) {
     const Values *x = a->values, *y = b->values;
@@ -186,7 +179,7 @@ struct nl_link_profile *nl_link_profile_with_token(const struct nl_link_profile 
                                                    const struct nl_link_profile *wanted) {
     Values mixed = *fallback->values;
     mixed.token = wanted->values->token;
-    if (mixed.token[0] == '\0' || !is_header_value(mixed.token) ||
+    if (mixed.token[0] == '\0' || !nl_text_is_printable(mixed.token) ||
         strcmp(mixed.token, fallback->values->token) == 0 || !have_same_cluster(fallback, wanted)) {
         return NULL;
     }
@@ -240,7 +233,7 @@ static void find_problem(struct nl_link_profile *p, const struct nl_link_setting
         nl_config_refuse(&s->origins, &p->problem, "token-file", "%s: %s",
                          nl_safe_path(s->token_file).s,
                          nl_fs_secret_problem(s->token_file, token_error));
-    } else if (!is_header_value(p->values->token)) {
+    } else if (!nl_text_is_printable(p->values->token)) {
         nl_config_refuse(&s->origins, &p->problem, "token-file",
                          "the token has characters that can't be sent");
     } else if (nl_link_settings_check_secrets(s, &error) != NL_OK ||
@@ -316,7 +309,7 @@ struct nl_link_profile *nl_link_profile_read(const struct nl_link_settings *s,
         find_problem(p, s, c.token_error);
     }
     close_contents(&c);
-    nl_link_server_list_close(&listed);
+    nl_config_list_close(&listed);
     return p;
 }
 
@@ -343,7 +336,7 @@ struct nl_link_profile *nl_link_profile_load(const char *state_dir, const char *
     if (v == NULL) {
         return NULL;
     }
-    bool is_whole = is_complete(v) && v->token[0] != '\0' && is_header_value(v->token);
+    bool is_whole = is_complete(v) && v->token[0] != '\0' && nl_text_is_printable(v->token);
     struct nl_link_profile *p = is_whole ? nl_link_profile_new(v) : NULL;
     erase_text(v->token);
     erase_text(v->key);

@@ -304,7 +304,7 @@ int nl_link_settings_check_servers(const struct nl_link_settings *s,
         rv = nl_config_refuse(&s->origins, error, "servers",
                               "not set; list the host:port of at least one node");
     }
-    nl_link_server_list_close(&list);
+    nl_config_list_close(&list);
     return rv;
 }
 
@@ -440,15 +440,6 @@ void nl_link_settings_help(void) {
     nl_config_print_sections(KEYS, sections, RELOADABLE);
 }
 
-static bool is_listed(const char *const *keys, const char *key) {
-    for (size_t i = 0; keys[i] != NULL; i++) {
-        if (strcmp(keys[i], key) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static size_t size_of_value(enum nl_config_type type) {
     switch (type) {
         case NL_CONFIG_BOOL:
@@ -465,7 +456,7 @@ static size_t size_of_value(enum nl_config_type type) {
 void nl_link_settings_swap_connection(struct nl_link_settings *a, struct nl_link_settings *b) {
     const struct nl_link_settings old_a = *a;
     for (const struct nl_config_key *key = KEYS; key->key != NULL; key++) {
-        if (is_listed(CONNECTION, key->key)) {
+        if (nl_text_is_listed(key->key, CONNECTION)) {
             size_t size = size_of_value(key->type);
             memcpy((char *)a + key->offset, (const char *)b + key->offset, size);
             memcpy((char *)b + key->offset, (const char *)&old_a + key->offset, size);
@@ -477,7 +468,7 @@ bool nl_link_settings_need_restart(const struct nl_link_settings *started,
                                    const struct nl_link_settings *now, char *keys, size_t size) {
     keys[0] = '\0';
     for (const struct nl_config_key *key = KEYS; key->key != NULL; key++) {
-        if (!is_listed(RELOADABLE, key->key) &&
+        if (!nl_text_is_listed(key->key, RELOADABLE) &&
             !nl_config_value_equal(key->type, (const char *)started + key->offset,
                                    (const char *)now + key->offset)) {
             size_t len = strlen(keys);
@@ -531,8 +522,7 @@ static int append_file(struct nl_config_list *list, const struct nl_link_setting
     int rv = nl_textfile_read(path, SERVERS_FILE_LEN_MAX, &text);
     if (rv != NL_OK) {
         return nl_config_refuse(&settings->origins, error, "servers-file", "%s: %s",
-                                nl_safe_path(path).s,
-                                rv == NL_EINVAL ? "not text, in UTF-8 or UTF-16" : nl_strerror(rv));
+                                nl_safe_path(path).s, nl_textfile_problem(rv));
     }
     char *rest = text, *line;
     unsigned number = 0;
@@ -556,17 +546,9 @@ int nl_link_server_list(const struct nl_link_settings *settings, struct nl_confi
         rv = append_file(&list, settings, error);
     }
     if (rv != NL_OK) {
-        nl_link_server_list_close(&list);
+        nl_config_list_close(&list);
         return rv;
     }
     *ret = list;
     return NL_OK;
-}
-
-void nl_link_server_list_close(struct nl_config_list *list) {
-    for (size_t i = 0; i < list->count; i++) {
-        free(list->items[i]);
-    }
-    free(list->items);
-    *list = (struct nl_config_list){0};
 }

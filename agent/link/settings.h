@@ -67,9 +67,8 @@ bool nl_link_settings_docker(const struct nl_link_settings *settings);  // takes
 uint32_t nl_link_settings_capacity(const struct nl_link_settings *s);
 
 // Servers of the setting and of servers-file (one per line, # comments) in one list; owned, close
-// with nl_link_server_list_close. NL_EINVAL, NL_EIO ... with a sentence.
+// with nl_config_list_close. NL_EINVAL, NL_EIO ... with a sentence.
 int nl_link_server_list(const struct nl_link_settings *settings, struct nl_config_list *ret,
                         struct nl_config_error *error);
-void nl_link_server_list_close(struct nl_config_list *list);
 
 #endif

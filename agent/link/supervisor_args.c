@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "agent/link/link.h"
+#include "common/base/text.h"
 
 enum { ARGS_MAX = 40, TEXT_LEN = 64 };
 
@@ -72,15 +73,8 @@ char **nl_link_supervisor_args(const struct nl_link_settings *settings, const ch
     add(&b, "--log-format");
     add(&b, settings->log_format);
     if (b.failed) {
-        nl_link_supervisor_args_free(b.args);
+        nl_text_list_free(b.args);
         return NULL;
     }
     return b.args;
-}
-
-void nl_link_supervisor_args_free(char **args) {
-    for (size_t i = 0; args != NULL && args[i] != NULL; i++) {
-        free(args[i]);
-    }
-    free(args);
 }

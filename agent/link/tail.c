@@ -1,20 +1,17 @@
 #include "agent/link/tail.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "agent/link/output.h"
 #include "common/base/err.h"
 
-static uint64_t smaller(uint64_t a, uint64_t b) {
-    return a < b ? a : b;
-}
-
 // How many of the last bytes of each stream.
 static void divide(const struct nl_link_tail_source *s, uint64_t max, uint64_t ret[2]) {
     uint64_t out = s->end[0] - s->base[0], err = s->end[1] - s->base[1];
-    uint64_t left = max - smaller(out, max);
-    ret[1] = smaller(err, left > max / 2 ? left : max / 2);
-    ret[0] = smaller(out, max - ret[1]);
+    uint64_t left = max - MIN(out, max);
+    ret[1] = MIN(err, left > max / 2 ? left : max / 2);
+    ret[0] = MIN(out, max - ret[1]);
 }
 
 static int read_stream(const char *state_dir, int windows_fd,

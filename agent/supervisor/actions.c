@@ -448,10 +448,7 @@ void sup_record_memory_use(struct sup_driver *d, struct sup_task *t) {
         return;
     }
     t->used_memory = true;
-    int rv = append_bare(d->journal, SUP_REC_DROPPED, t);
-    if (rv == NL_OK && (t->out[0].base > 0 || t->out[1].base > 0)) {
-        (void)append_dropped(d->journal, t);  // an older supervisor takes the last bases
-    }
+    (void)append_bare(d->journal, SUP_REC_DROPPED, t);
 }
 
 static void do_drop(struct sup_driver *d, struct sup_task *t) {

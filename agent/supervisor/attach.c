@@ -21,8 +21,6 @@ enum {
     FRAMES_PER_TURN = 1024,
     SPOOL_TELL_MS = 5,
     ECHO_BYTES_MAX = 512,
-    LINK_LOOKS_AT_BASE = 2,  // from this version on
-    LINK_READS_WINDOWS = 5,
     UNATTENDED_MS = 10 * 60 * 1000,
 };
 
@@ -264,8 +262,8 @@ static int on_attach(struct sup_driver *d, struct sup_conn *conn,
         hang_up(d, d->link, "another link attached");
     }
     d->link = conn;
-    d->link_version = attach->version;
-    sup_core_allow_windows(d->core, d->windows_fd >= 0 && attach->version >= LINK_READS_WINDOWS);
+    sup_core_allow_windows(d->core,
+                           d->windows_fd >= 0 && attach->version >= NL_SUP_PROTOCOL_SUPPORTED);
     sup_core_set_link(d->core, d->now_ms, true);
     nl_log(NL_LOG_INFO, "supervisor", "link attached", "pid", nl_log_i64(attach->pid).s, "version",
            nl_log_u64(attach->version).s, NULL);
@@ -404,8 +402,7 @@ static void on_release(struct sup_driver *d, const Nodelink__V1__SupRelease *rel
                           .offsets = {release->stdout_offset, release->stderr_offset},
                           .flag = release->no_reader,
                           .discard = release->discard,
-                          .acknowledged = release->acknowledged,
-                          .old_link = d->link_version < LINK_LOOKS_AT_BASE};
+                          .acknowledged = release->acknowledged};
     struct sup_task *t = sup_core_find(d->core, release->task_id, release->attempt);
     bool had_no_reader = t != NULL && t->no_reader;
     sup_driver_step(d, &e);

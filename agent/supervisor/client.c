@@ -41,9 +41,7 @@ int nl_sup_frame_encode(struct nl_buf *out, const ProtobufCMessage *message) {
         return rv;
     }
     uint8_t *at = out->data + out->len;
-    for (unsigned i = 0; i < NL_SUP_FRAME_HEADER; i++) {
-        at[i] = (uint8_t)(len >> (8 * i));
-    }
+    nl_put_little_endian(at, len, NL_SUP_FRAME_HEADER);
     protobuf_c_message_pack(message, at + NL_SUP_FRAME_HEADER);
     out->len += NL_SUP_FRAME_HEADER + len;
     return NL_OK;
@@ -52,13 +50,10 @@ int nl_sup_frame_encode(struct nl_buf *out, const ProtobufCMessage *message) {
 int nl_sup_frame_decode(const void *data, size_t len, const uint8_t **ret_payload, size_t *ret_len,
                         size_t *ret_used) {
     const uint8_t *at = data;
-    size_t payload = 0;
     if (len < NL_SUP_FRAME_HEADER) {
         return NL_EAGAIN;
     }
-    for (unsigned i = 0; i < NL_SUP_FRAME_HEADER; i++) {
-        payload |= (size_t)at[i] << (8 * i);
-    }
+    size_t payload = nl_get_little_endian(at, NL_SUP_FRAME_HEADER);
     if (payload > NL_SUP_FRAME_BYTES_MAX) {
         return NL_ETOOBIG;
     }

@@ -18,14 +18,10 @@
 // Payload limit of a frame, both ways: a SupRun carries argv and environment of one task.
 #define NL_SUP_FRAME_BYTES_MAX (1024u * 1024u)
 #define NL_SUP_FRAME_HEADER 4u
-// Version 2: the link looks at NL_SUP_BASE_FILE. 3: tasks have standard input and terminals. 4:
-// they run as other users, and have bounds. 5: output can be in memory windows (window.h).
-// 6: tasks can name a shell and run in a login environment, and SupCancel has created_ms.
-// 7: SupShutdown.
 #define NL_SUP_PROTOCOL_VERSION 7u
-// The oldest supervisor that a link of this version can talk to. An upgrade of the agent finds the
-// supervisor of the version before, with tasks under it: keep this low.
-#define NL_SUP_PROTOCOL_OLDEST 1u
+// A process with a lower version is from a release before 0.5.0. It is met only during an upgrade
+// or its rollback, and runs only plain commands and the copy of a package.
+#define NL_SUP_PROTOCOL_SUPPORTED 7u
 
 // Beside the output of a task that never waits for its readers: the lowest offsets that are still
 // there, of stdout and stderr, two u64 of this machine's order. Written before bytes go, so whoever

@@ -190,7 +190,6 @@ struct sup_driver {
     struct sup_conn_list conns;
     size_t conn_count;
     struct sup_conn *link;  // one of conns, NULL: none
-    uint32_t link_version;
     TAILQ_HEAD(, sup_stdin) stdins;
     struct sup_stdin *last_stdin;  // that something came for; or NULL
     size_t attended;               // of them

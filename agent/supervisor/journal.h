@@ -19,7 +19,7 @@ enum sup_record_type {
     SUP_REC_FORGOTTEN = 4,
     SUP_REC_SPENT = 5,  // its spool is gone
     // Durable before the spool's oldest bytes are freed. With both bases 0, it records that the
-    // task has had output in memory. Older supervisors can read that, unlike a new type.
+    // task has had output in memory.
     SUP_REC_DROPPED = 6,
 };
 

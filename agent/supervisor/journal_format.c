@@ -6,6 +6,7 @@
 #include <xxhash.h>
 
 #include "agent/supervisor/core/convert.h"
+#include "common/base/buf.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
 
@@ -17,44 +18,25 @@ enum { SECTOR = 512, PAYLOAD_MAX = 64 * 1024 };
 // and never use the timeout of a command that they did not start.
 static const uint64_t SCANNED = (uint64_t)1 << 63;
 
-static void put_u32(uint8_t *at, uint32_t v) {
-    for (int i = 0; i < 4; i++) {
-        at[i] = (uint8_t)(v >> (8 * i));
-    }
-}
-
-static void put_u64(uint8_t *at, uint64_t v) {
-    put_u32(at, (uint32_t)v);
-    put_u32(at + 4, (uint32_t)(v >> 32));
-}
-
-static uint32_t get_u32(const uint8_t *at) {
-    return (uint32_t)at[0] | (uint32_t)at[1] << 8 | (uint32_t)at[2] << 16 | (uint32_t)at[3] << 24;
-}
-
-static uint64_t get_u64(const uint8_t *at) {
-    return (uint64_t)get_u32(at) | (uint64_t)get_u32(at + 4) << 32;
-}
-
 // ---- encoding --------------------------------------------------------------
 
 void sup_journal_encode_header(uint64_t nonce, uint8_t out[SUP_JOURNAL_HEADER]) {
     memset(out, 0, SUP_JOURNAL_HEADER);
     memcpy(out, magic, sizeof magic);
-    put_u32(out + 8, SUP_JOURNAL_VERSION);
-    put_u64(out + 16, nonce);
-    put_u64(out + 24, XXH64(out, 24, 0));
+    nl_put_little_endian(out + 8, SUP_JOURNAL_VERSION, 4);
+    nl_put_little_endian(out + 16, nonce, 8);
+    nl_put_little_endian(out + 24, XXH64(out, 24, 0), 8);
 }
 
 static int append_u32(struct nl_buf *out, uint32_t v) {
     uint8_t bytes[4];
-    put_u32(bytes, v);
+    nl_put_little_endian(bytes, v, 4);
     return nl_buf_append(out, bytes, sizeof bytes);
 }
 
 static int append_u64(struct nl_buf *out, uint64_t v) {
     uint8_t bytes[8];
-    put_u64(bytes, v);
+    nl_put_little_endian(bytes, v, 8);
     return nl_buf_append(out, bytes, sizeof bytes);
 }
 
@@ -125,11 +107,11 @@ static int append_payload(struct nl_buf *out, const struct sup_record *r) {
 
 void sup_journal_seal(uint8_t *record, size_t len, uint32_t type, uint64_t nonce,
                       uint64_t durable) {
-    put_u32(record, (uint32_t)len);
-    put_u32(record + 4, type);
-    put_u64(record + 8, durable);
-    put_u64(record + 16, XXH64(record + SUP_RECORD_HEADER, len, nonce));
-    put_u64(record + 24, XXH64(record, 24, nonce));
+    nl_put_little_endian(record, len, 4);
+    nl_put_little_endian(record + 4, type, 4);
+    nl_put_little_endian(record + 8, durable, 8);
+    nl_put_little_endian(record + 16, XXH64(record + SUP_RECORD_HEADER, len, nonce), 8);
+    nl_put_little_endian(record + 24, XXH64(record, 24, nonce), 8);
 }
 
 int sup_journal_encode(struct nl_buf *out, const struct sup_record *r, uint64_t nonce,
@@ -170,7 +152,7 @@ static const uint8_t *take_bytes(struct reader *r, size_t n) {
 
 static uint64_t take_u64(struct reader *r) {
     const uint8_t *at = take_bytes(r, 8);
-    return at != NULL ? get_u64(at) : 0;
+    return at != NULL ? nl_get_little_endian(at, 8) : 0;
 }
 
 static void take_copy(struct reader *r, void *out, size_t n) {
@@ -199,7 +181,7 @@ static void decode_key(struct reader *r, struct sup_record *out) {
     }
     take_copy(r, out->id, *id_len);
     const uint8_t *attempt = take_bytes(r, 4);
-    out->attempt = attempt != NULL ? get_u32(attempt) : 0;
+    out->attempt = attempt != NULL ? (uint32_t)nl_get_little_endian(attempt, 4) : 0;
     if (strlen(out->id) != *id_len || !nl_text_id_ok(out->id)) {
         r->bad = true;
     }
@@ -248,7 +230,8 @@ static int decode_record(uint32_t type, const uint8_t *payload, size_t len,
 }
 
 static bool head_ok(const uint8_t *head, uint64_t nonce) {
-    return get_u64(head + 24) == XXH64(head, 24, nonce) && get_u32(head) <= PAYLOAD_MAX;
+    return nl_get_little_endian(head + 24, 8) == XXH64(head, 24, nonce) &&
+           nl_get_little_endian(head, 4) <= PAYLOAD_MAX;
 }
 
 // Whether [from, to) has a whole disk sector (or what the range has of it) of zeros: what a
@@ -272,7 +255,7 @@ static bool has_zero_sector(const uint8_t *data, size_t len, size_t from, size_t
 // Whether any record after `from` was written when the bytes at `from` were already durable.
 static bool durable_since(const uint8_t *data, size_t len, size_t from, uint64_t nonce) {
     for (size_t at = from + 1; at + SUP_RECORD_HEADER <= len; at++) {
-        if (head_ok(data + at, nonce) && get_u64(data + at + 8) > from) {
+        if (head_ok(data + at, nonce) && nl_get_little_endian(data + at + 8, 8) > from) {
             return true;
         }
     }
@@ -299,16 +282,16 @@ static bool scan_header(const uint8_t *data, size_t len, struct sup_journal_scan
         ret->why = "this is not a journal";
         return false;
     }
-    if (get_u64(data + 24) != XXH64(data, 24, 0)) {
+    if (nl_get_little_endian(data + 24, 8) != XXH64(data, 24, 0)) {
         ret->why = "the header's checksum is wrong";
         return false;
     }
-    if (get_u32(data + 8) != SUP_JOURNAL_VERSION) {
+    if (nl_get_little_endian(data + 8, 4) != SUP_JOURNAL_VERSION) {
         ret->verdict = SUP_JOURNAL_VERSION_UNKNOWN;
         ret->why = "it was written by another version";
         return false;
     }
-    ret->nonce = get_u64(data + 16);
+    ret->nonce = nl_get_little_endian(data + 16, 8);
     ret->good = SUP_JOURNAL_HEADER;
     return true;
 }
@@ -327,13 +310,15 @@ void sup_journal_scan(const uint8_t *data, size_t len, sup_journal_take take, vo
             return;
         }
         const uint8_t *head = data + at, *payload = head + SUP_RECORD_HEADER;
-        size_t body = get_u32(head), total = SUP_RECORD_HEADER + body;
-        if (left < total || XXH64(payload, body, ret->nonce) != get_u64(head + 16)) {
+        size_t body = nl_get_little_endian(head, 4), total = SUP_RECORD_HEADER + body;
+        if (left < total ||
+            XXH64(payload, body, ret->nonce) != nl_get_little_endian(head + 16, 8)) {
             bad_record(data, len, at, at + total, left < total, ret);
             return;
         }
         struct sup_record record;
-        if (decode_record(get_u32(head + 4), payload, body, &record) != NL_OK) {
+        if (decode_record((uint32_t)nl_get_little_endian(head + 4, 4), payload, body, &record) !=
+            NL_OK) {
             ret->verdict = SUP_JOURNAL_CORRUPT;
             ret->why = "a record's content is malformed";
             return;

@@ -56,10 +56,7 @@ static void free_lookups(struct sup_lookups *l) {
 // for each queued result.
 static void signal_result_ready(const struct sup_lookups *l) {
     const uint64_t one = 1;
-    ssize_t n;
-    do {
-        n = write(l->event, &one, sizeof one);
-    } while (n < 0 && errno == EINTR);
+    (void)TEMP_FAILURE_RETRY(write(l->event, &one, sizeof one));
 }
 
 static void *run_lookup_worker(void *user) {

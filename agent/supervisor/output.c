@@ -364,10 +364,7 @@ static void scan_output(struct sup_driver *d, struct sup_pipe *p, const uint8_t 
 
 // One read. False: nothing there now, or the end.
 static bool read_once(struct sup_driver *d, struct sup_pipe *p, size_t max) {
-    ssize_t n;
-    do {
-        n = read(p->watch.fd, d->buffer, max);
-    } while (n < 0 && errno == EINTR);
+    ssize_t n = TEMP_FAILURE_RETRY(read(p->watch.fd, d->buffer, max));
     if (n < 0 && errno == EAGAIN) {
         return false;
     }

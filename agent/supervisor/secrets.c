@@ -14,7 +14,9 @@
 
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/io.h"
 #include "common/base/log.h"
+#include "common/base/secret.h"
 #include "common/base/text.h"
 #include "common/tls/seal.h"
 
@@ -26,18 +28,11 @@ static void log_secrets_error(const char *what, const char *path, const char *wh
     nl_log(NL_LOG_ERROR, "supervisor", what, "path", path, "error", why, NULL);
 }
 
-static void free_key(char *key) {
-    if (key != NULL) {
-        explicit_bzero(key, strlen(key));
-    }
-    free(key);
-}
-
 static char *new_certificate(const char *path) {
     char *key = nl_seal_new_key();
     int rv = key == NULL ? NL_ENOMEM : nl_fs_write_atomic(path, key, strlen(key), 0600);
     char *certificate = rv == NL_OK ? nl_seal_certificate(key) : NULL;
-    free_key(key);
+    nl_free_secret(key);
     if (certificate == NULL) {
         log_secrets_error("the key for secrets can't be created: tasks with secrets are refused",
                           path, nl_strerror(rv == NL_OK ? NL_ENOMEM : rv));
@@ -64,7 +59,7 @@ static char *load_certificate(const char *path) {
         return NULL;
     }
     char *certificate = nl_seal_certificate(key);
-    free_key(key);
+    nl_free_secret(key);
     if (certificate == NULL) {
         log_secrets_error(
             "the key for secrets is damaged; creating a new one; secrets sealed for the old key "
@@ -183,15 +178,7 @@ static int write_secret_file(int dir, const struct nl_secret *secret, uid_t user
     if (fd < 0) {
         return -1;
     }
-    size_t done = 0;
-    while (done < secret->len) {
-        ssize_t n = write(fd, secret->value + done, secret->len - done);
-        if (n < 0 && errno != EINTR) {
-            break;
-        }
-        done += n > 0 ? (size_t)n : 0;
-    }
-    int rv = done == secret->len ? fchown(fd, user, group) : -1;
+    int rv = nl_write_all(fd, secret->value, secret->len) ? fchown(fd, user, group) : -1;
     int kept = errno;
     close(fd);
     errno = kept;
@@ -250,7 +237,7 @@ static int decrypt_secrets(const struct sup_secrets *secrets, const struct sup_s
         return rv;
     }
     rv = nl_seal_open(key, sealed->data, sealed->len, sealed->use, ret);
-    free_key(key);
+    nl_free_secret(key);
     switch (rv) {
         case NL_OK:
             break;

@@ -12,24 +12,18 @@
 #include "agent/supervisor/spawn.h"
 #include "agent/supervisor/tree.h"
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/proto/script.h"
 #include "common/proto/streams.h"
 #include "common/tls/seal.h"
-
-static void free_strings(char **list) {
-    for (size_t i = 0; list != NULL && list[i] != NULL; i++) {
-        free(list[i]);
-    }
-    free(list);
-}
 
 void sup_spec_free(struct sup_spec *spec) {
     if (spec == NULL) {
         return;
     }
-    free_strings(spec->argv);
-    free_strings(spec->envp);
-    free_strings(spec->candidates);
+    nl_text_list_free(spec->argv);
+    nl_text_list_free(spec->envp);
+    nl_text_list_free(spec->candidates);
     free(spec->working_dir);
     free(spec->child);
     free(spec->docker);
@@ -59,7 +53,7 @@ static char **copy_strings(char *const *from, size_t n) {
     for (size_t i = 0; list != NULL && i < n; i++) {
         list[i] = strdup(from[i]);
         if (list[i] == NULL) {
-            free_strings(list);
+            nl_text_list_free(list);
             return NULL;
         }
     }
@@ -402,7 +396,7 @@ static int build_login_argv(const Nodelink__V1__SupRun *run, const struct sup_sp
     if (rv == NL_OK) {
         rv = sup_command_build_login(request, &login, reason, command);
     }
-    free_strings(env);
+    nl_text_list_free(env);
     if (rv != NL_OK) {
         return rv;
     }

@@ -73,10 +73,7 @@ static void run_job(struct sup_sync_job *job) {
 // The counter can't be full: it is one for each job in the list.
 static void tell(struct sup_syncer *s) {
     const uint64_t one = 1;
-    ssize_t n;
-    do {
-        n = write(s->event, &one, sizeof one);
-    } while (n < 0 && errno == EINTR);
+    (void)TEMP_FAILURE_RETRY(write(s->event, &one, sizeof one));
 }
 
 static struct sup_sync_job *next_job(struct lane *lane) {

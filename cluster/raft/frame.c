@@ -4,25 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/buf.h"
 #include "common/base/err.h"
-
-static void put_u16(uint8_t *at, uint16_t v) {
-    at[0] = (uint8_t)v;
-    at[1] = (uint8_t)(v >> 8);
-}
-
-static void put_u32(uint8_t *at, uint32_t v) {
-    put_u16(at, (uint16_t)v);
-    put_u16(at + 2, (uint16_t)(v >> 16));
-}
-
-static uint16_t get_u16(const uint8_t *at) {
-    return (uint16_t)(at[0] | (at[1] << 8));
-}
-
-static uint32_t get_u32(const uint8_t *at) {
-    return (uint32_t)get_u16(at) | ((uint32_t)get_u16(at + 2) << 16);
-}
 
 static size_t padded(size_t len) {
     return (len + 7) & ~(size_t)7;
@@ -67,7 +50,7 @@ int nl_frame_add(struct nl_frame *frame, const void *command, size_t len) {
     if (rv != NL_OK) {
         return rv;
     }
-    put_u32(frame->data + at, (uint32_t)len);
+    nl_put_little_endian(frame->data + at, len, 4);
     memcpy(frame->data + at + 4, command, len);
     frame->len = at + 4 + len;
     frame->count++;
@@ -78,9 +61,9 @@ int nl_frame_finish(struct nl_frame *frame, uint8_t **ret, size_t *ret_len) {
     assert(frame->count > 0);
     size_t total = padded(frame->len);
     // nl_frame_add reserved the padding, so nothing can fail from here on.
-    put_u32(frame->data, (uint32_t)(frame->len - NL_FRAME_HEADER_LEN));
-    put_u16(frame->data + 4, NL_FRAME_VERSION);
-    put_u16(frame->data + 6, (uint16_t)frame->count);
+    nl_put_little_endian(frame->data, frame->len - NL_FRAME_HEADER_LEN, 4);
+    nl_put_little_endian(frame->data + 4, NL_FRAME_VERSION, 2);
+    nl_put_little_endian(frame->data + 6, frame->count, 2);
     memset(frame->data + frame->len, 0, total - frame->len);
     *ret = frame->data;
     *ret_len = total;
@@ -102,9 +85,9 @@ int nl_frame_open(struct nl_frame_reader *ret, const void *data, size_t len) {
     if (len < NL_FRAME_HEADER_LEN || len % 8 != 0 || len > padded(NL_FRAME_BYTES_MAX)) {
         return NL_ECORRUPT;
     }
-    uint16_t version = get_u16(begin + 4);
-    uint32_t count = get_u16(begin + 6);
-    size_t payload = get_u32(begin);
+    uint64_t version = nl_get_little_endian(begin + 4, 2);
+    uint32_t count = (uint32_t)nl_get_little_endian(begin + 6, 2);
+    size_t payload = nl_get_little_endian(begin, 4);
     if (version != NL_FRAME_VERSION) {
         return version > NL_FRAME_VERSION ? NL_EVERSION : NL_ECORRUPT;
     }
@@ -117,7 +100,7 @@ int nl_frame_open(struct nl_frame_reader *ret, const void *data, size_t len) {
         if (end - at < 4) {
             return NL_ECORRUPT;
         }
-        size_t command_len = get_u32(at);
+        size_t command_len = nl_get_little_endian(at, 4);
         if (command_len == 0 || command_len > (size_t)(end - at) - 4) {
             return NL_ECORRUPT;
         }
@@ -135,7 +118,7 @@ bool nl_frame_next(struct nl_frame_reader *reader, const uint8_t **ret, size_t *
     if (reader->left == 0) {
         return false;
     }
-    size_t len = get_u32(reader->at);
+    size_t len = nl_get_little_endian(reader->at, 4);
     *ret = reader->at + 4;
     *ret_len = len;
     reader->at += 4 + len;

@@ -44,21 +44,6 @@ static bool has_responding_majority(struct voters voters) {
     return voters.answering > voters.n / 2;
 }
 
-// Returns a member whose feature version is too old for membership changes, or NULL. A voter that
-// has never run counts as too old, because its version is unknown. A joining member does not,
-// because it reports its version later.
-static const struct nl_members_one *find_outdated_member(const struct nl_members *now,
-                                                         uint64_t except) {
-    for (size_t i = 0; i < now->n; i++) {
-        const struct nl_members_one *m = &now->list[i];
-        if (m->id != except && m->rules < now->rules &&
-            (m->rules != 0 || m->role == NL_MEMBERS_VOTER)) {
-            return m;
-        }
-    }
-    return NULL;
-}
-
 // ---- addresses ----------------------------------------------------------------
 
 static bool has_address(const struct nl_members_one *member, const char *address) {
@@ -87,7 +72,7 @@ static const struct nl_members_one *find_address_conflict(const struct nl_member
 // Returns true for a spare (a member without log or vote) that never started, for example because
 // its address was wrong. Such a member has no data to keep.
 static bool has_never_started(const struct nl_members_one *member) {
-    return member->role == NL_MEMBERS_SPARE && member->rules == 0 && !member->joins;
+    return member->role == NL_MEMBERS_SPARE && !member->has_run && !member->joins;
 }
 
 // ---- add ---------------------------------------------------------------------
@@ -99,7 +84,7 @@ static const struct nl_members_one *find_already_added(const struct nl_members *
     for (size_t i = 0; i < now->n; i++) {
         const struct nl_members_one *m = &now->list[i];
         if (strcmp(m->name, wished->name) == 0 && same_addresses(m, wished) &&
-            m->replaces == wished->replaces && m->id != wished->replaces && m->rules == 0) {
+            m->replaces == wished->replaces && m->id != wished->replaces && !m->has_run) {
             return m;
         }
     }
@@ -249,11 +234,6 @@ static struct nl_members_step defer_until_ready(const struct nl_members *now,
     if (now->changing) {
         return wait_step(NL_MEMBERS_UNCOMMITTED, now->leader);
     }
-    const struct nl_members_one *old =
-        find_outdated_member(now, step.action == NL_MEMBERS_DO_REMOVE ? step.id : 0);
-    if (old != NULL && step.action != NL_MEMBERS_DO_TRANSFER) {
-        return refusal_step(old->rules == 0 ? NL_MEMBERS_SILENT : NL_MEMBERS_OLD_PROGRAM, old->id);
-    }
     return !now->entry_committed ? wait_step(NL_MEMBERS_NEW_LEADER, now->leader)
            : step.action != NL_MEMBERS_DO_TRANSFER && !is_majority_confirmed(now, &step)
                ? wait_step(NL_MEMBERS_UNSURE, now->leader)
@@ -285,7 +265,7 @@ struct nl_members_step nl_members_next(const struct nl_members *now,
 
 static struct nl_members_step plan_promotion(const struct nl_members *now,
                                              const struct nl_members_one *member) {
-    if (!member->answers || member->rules == 0) {
+    if (!member->answers || !member->has_run) {
         return wait_step(NL_MEMBERS_SILENT, member->id);
     }
     if (member->behind > NL_MEMBERS_BEHIND_MAX) {
@@ -354,7 +334,6 @@ const char *nl_members_reason_text(enum nl_members_reason reason) {
         [NL_MEMBERS_KNOWN_ADDRESS] =
             "already uses one of these addresses; choose others, or remove it first",
         [NL_MEMBERS_TOO_MANY] = "would exceed the maximum number of members (9); remove one first",
-        [NL_MEMBERS_OLD_PROGRAM] = "runs a program that is too old; upgrade it first",
         [NL_MEMBERS_UNKNOWN] = "is not a member",
         [NL_MEMBERS_NO_VOTE] = "has no vote yet; wait until it has caught up",
         [NL_MEMBERS_UNCOMMITTED] = "is waiting for a majority to store the last change",

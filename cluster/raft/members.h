@@ -37,8 +37,8 @@ struct nl_members_one {
     // The highest member id ever assigned. Only one member in the list stores it, and only if it
     // exceeds the index of the configuration's log entry. Otherwise 0.
     uint64_t last_id;
-    uint32_t rules;  // the member's feature version (NL_STATE_RULES); 0: it has never run
-    bool answers;    // it is the leader, or the leader heard from it recently
+    bool has_run;  // it has reported a start
+    bool answers;  // it is the leader, or the leader heard from it recently
     // The member has not replied since the change was requested, so it may just have died.
     bool unsure;
     bool joins;       // it is running and ready to receive the log
@@ -54,7 +54,6 @@ struct nl_members {
     uint64_t leader;
     bool changing;         // the current configuration is not committed yet
     uint64_t last_id;      // the highest id ever assigned
-    uint32_t rules;        // the feature version that every member needs
     bool entry_committed;  // an entry of the leader's own term is committed
 };
 
@@ -89,7 +88,6 @@ enum nl_members_reason {
     NL_MEMBERS_KNOWN_NAME,
     NL_MEMBERS_KNOWN_ADDRESS,
     NL_MEMBERS_TOO_MANY,
-    NL_MEMBERS_OLD_PROGRAM,
     NL_MEMBERS_UNKNOWN,
     NL_MEMBERS_NO_VOTE,
     NL_MEMBERS_UNCOMMITTED,

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/base/buf.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
 
@@ -47,14 +48,6 @@ struct content {
 
 // ---- numbers ---------------------------------------------------------------
 
-static uint64_t get(const uint8_t *at, unsigned bytes) {
-    uint64_t v = 0;
-    for (unsigned i = bytes; i > 0; i--) {
-        v = v << 8 | at[i - 1];
-    }
-    return v;
-}
-
 // Polynomial 0x04c11db7, most significant bit first, neither initial nor final inversion.
 static uint32_t crc32_step(uint32_t crc) {
     for (int bit = 0; bit < 8; bit++) {
@@ -83,21 +76,23 @@ static size_t batch_length(const uint8_t *at, size_t len, uint64_t *ret_entries)
         return 0;
     }
     const uint8_t *header = at + 2 * CRC_BYTES;
-    uint64_t n = get(header, COUNT_BYTES);
+    uint64_t n = nl_get_little_endian(header, COUNT_BYTES);
     if (n == 0 || n > (len - BATCH_BYTES_MIN) / ENTRY_BYTES) {
         return 0;
     }
     size_t header_len = COUNT_BYTES + (size_t)n * ENTRY_BYTES;
-    if (crc32_of(header, header_len) != get(at, CRC_BYTES)) {
+    if (crc32_of(header, header_len) != nl_get_little_endian(at, CRC_BYTES)) {
         return 0;
     }
     size_t rest = len - 2 * CRC_BYTES - header_len;
     size_t data_len = 0;
     for (uint64_t i = 0; i < n; i++) {
-        data_len += get(header + COUNT_BYTES + i * ENTRY_BYTES + ENTRY_LENGTH_AT, 4);
+        data_len +=
+            nl_get_little_endian(header + COUNT_BYTES + i * ENTRY_BYTES + ENTRY_LENGTH_AT, 4);
     }
     const uint8_t *data = header + header_len;
-    if (data_len > rest || crc32_of(data, data_len) != get(at + CRC_BYTES, CRC_BYTES)) {
+    if (data_len > rest ||
+        crc32_of(data, data_len) != nl_get_little_endian(at + CRC_BYTES, CRC_BYTES)) {
         return 0;
     }
     *ret_entries = n;
@@ -110,7 +105,7 @@ static size_t cut_length(const uint8_t *at, size_t len) {
     if (len < BATCH_BYTES_MIN) {
         return len > 0 ? BATCH_BYTES_MIN : 0;
     }
-    uint64_t n = get(header, COUNT_BYTES);
+    uint64_t n = nl_get_little_endian(header, COUNT_BYTES);
     if (n == 0 || n > SEGMENT_BYTES_MAX / ENTRY_BYTES) {
         return 0;
     }
@@ -119,11 +114,11 @@ static size_t cut_length(const uint8_t *at, size_t len) {
     if (length > len) {
         return length;
     }
-    if (crc32_of(header, header_len) != get(at, CRC_BYTES)) {
+    if (crc32_of(header, header_len) != nl_get_little_endian(at, CRC_BYTES)) {
         return 0;
     }
     for (uint64_t i = 0; i < n; i++) {
-        length += get(header + COUNT_BYTES + i * ENTRY_BYTES + ENTRY_LENGTH_AT, 4);
+        length += nl_get_little_endian(header + COUNT_BYTES + i * ENTRY_BYTES + ENTRY_LENGTH_AT, 4);
     }
     return length > len ? length : 0;
 }
@@ -135,7 +130,7 @@ static bool all_zeros(const uint8_t *at, size_t len) {
 static struct content count(const uint8_t *data, size_t len) {
     struct content c = {0};
     size_t at = 0;
-    if (len >= VERSION_BYTES && get(data, VERSION_BYTES) == SEGMENT_VERSION) {
+    if (len >= VERSION_BYTES && nl_get_little_endian(data, VERSION_BYTES) == SEGMENT_VERSION) {
         at = VERSION_BYTES;
         uint64_t n = 0;
         for (size_t used = batch_length(data + at, len - at, &n); used > 0;

@@ -6,8 +6,7 @@
 // the handshake (handshake.h): the sender is the member that it says, as sure as its log entries.
 //
 // On the wire: an AppendEntries of term 0, which libraft never sends and must never see, with one
-// entry whose content is a frame (frame.h) with one command, the message. A node of a version that
-// doesn't know it answers as to any leader of an older term; the user finds out before.
+// entry whose content is a frame (frame.h) with one command, the message.
 #ifndef NODELINK_CLUSTER_RAFT_SIDE_H
 #define NODELINK_CLUSTER_RAFT_SIDE_H
 

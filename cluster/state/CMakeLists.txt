@@ -1,7 +1,7 @@
 nl_library(nl_state
     SOURCES access.c agents.c apply.c apply_access.c apply_agent.c apply_clock.c apply_config.c apply_delete.c apply_join.c apply_label.c apply_login.c apply_named.c apply_node.c apply_notify.c apply_pause.c apply_prune.c apply_register.c apply_schedule.c
         failure_events.c failures.c fleet.c notify_groups.c notify_output.c notify_stops.c orphans.c other_machine.c
-        apply_submit.c apply_task.c apply_token.c attempts.c check.c decode.c dedup.c draft.c edits.c encode.c
+        apply_submit.c apply_task.c apply_token.c attempts.c check.c dedup.c draft.c edits.c
         events.c expired.c gone.c hash.c hold.c idmap.c join_tokens.c ledger.c memory.c message.c names.c nodes.c notes.c notify_events.c notify_queue.c order.c record.c refs.c
         restore.c retention.c revert.c rights.c rules.c schedule_results.c search.c snapshot.c specs.c state.c table.c tails.c tasks.c
         apply_machine.c boots.c machines.c machines_v17.c schedule_hosts.c skipped_hosts.c triggers.c turns.c untracked.c users.c

@@ -109,7 +109,7 @@ static bool host_users_ok(const Nodelink__V1__Role *role) {
     return true;
 }
 
-bool nl_role_forwards(const Nodelink__V1__Role *role) {
+static bool role_forwards(const Nodelink__V1__Role *role) {
     for (size_t i = 0; i < role->n_verbs; i++) {
         if (strcmp(role->verbs[i], "forward") == 0) {
             return true;
@@ -124,7 +124,7 @@ static bool forward_targets_ok(const Nodelink__V1__Role *role) {
             return false;
         }
     }
-    return role->n_forward_targets == 0 || nl_role_forwards(role);
+    return role->n_forward_targets == 0 || role_forwards(role);
 }
 
 // `admin` can grant any permission, so it cannot be restricted. A role for an exact command or job

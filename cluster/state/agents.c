@@ -66,23 +66,13 @@ int nl_agent_edit(struct nl_state *state, uint32_t slot, struct nl_agent_rec **r
 void nl_agent_count(struct nl_state *state, struct nl_agent *agent, enum nl_agent_connection old) {
     bool was_there = old != 0 && old != NL_AGENT_DELETED;
     bool is_there = agent->connection != NL_AGENT_DELETED;
-    bool marked = agent->n_set_labels > 0 || !is_there;
     state->counts.agents[old] -= old != 0;
     state->counts.agents[agent->connection]++;
     state->counts.agents_total += is_there;
     state->counts.agents_total -= was_there;
-    state->counts.agents_marked += marked;
-    state->counts.agents_marked -= agent->marked;
-    agent->marked = marked;
-    state->counts.agents_paused += agent->paused != NULL;
-    state->counts.agents_paused -= agent->counted_paused;
-    agent->counted_paused = agent->paused != NULL;
     state->counts.agents_held += agent->held;
     state->counts.agents_held -= agent->counted_held;
     agent->counted_held = agent->held;
-    state->counts.agents_sealing += agent->sealing_certificate != NULL;
-    state->counts.agents_sealing -= agent->counted_sealing;
-    agent->counted_sealing = agent->sealing_certificate != NULL;
     struct nl_agent_rec *rec = NL_CONTAINER(agent, struct nl_agent_rec, agent);
     state->agents.changes += was_there != is_there || rec->has_token != (agent->tokens > 0);
     rec->has_token = agent->tokens > 0;
@@ -158,7 +148,7 @@ int nl_agent_set_facts(struct nl_state *state, struct nl_agent *agent,
         Nodelink__V1__HostFacts known = *facts;
         known.base.n_unknown_fields = 0;
         known.base.unknown_fields = NULL;
-        if (!nl_state_stores_agent_status(state)) {
+        if (!nl_state_has_plans(state)) {
             nl_facts_clear_status(&known);
         }
         if (!nl_state_has(state, NL_FEATURE_AGENT_STATUS)) {
@@ -177,10 +167,6 @@ int nl_agent_set_facts(struct nl_state *state, struct nl_agent *agent,
 struct nl_scope_version nl_state_scope_version(const struct nl_state *state) {
     return (struct nl_scope_version){state->swaps, state->agents.changes + state->access.changes +
                                                        state->groups.changes + state->jobs.changes};
-}
-
-bool nl_state_stores_agent_status(const struct nl_state *state) {
-    return state->globals.rules >= NL_STATE_RULES_PLANS;
 }
 
 // ---- labels ----

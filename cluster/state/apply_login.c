@@ -3,6 +3,7 @@
 
 #include "cluster/state/internal.h"
 #include "cluster/state/users.h"
+#include "common/base/text.h"
 #include "common/proto/command_tokens.h"
 #include "common/proto/users.h"
 
@@ -137,15 +138,6 @@ struct member {
     char *roles[NL_STATE_USER_ROLES_MAX];
 };
 
-static bool contains_string(char *const *list, size_t n, const char *text) {
-    for (size_t i = 0; i < n; i++) {
-        if (strcmp(list[i], text) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static const Nodelink__V1__GroupMapping *find_group_mapping(
     const struct nl_state *state, const char *group, const Nodelink__V1__GroupMapping *change) {
     if (change != NULL && strcmp(change->group, group) == 0) {
@@ -178,7 +170,7 @@ static bool map_groups_to_roles(const struct nl_state *state, const Nodelink__V1
         }
         ret->groups[user->n_sso_groups++] = of->sso_groups[i];
         for (size_t j = 0; j < mapping->n_roles; j++) {
-            if (contains_string(ret->roles, user->n_roles, mapping->roles[j])) {
+            if (nl_text_is_among(mapping->roles[j], ret->roles, user->n_roles)) {
                 continue;
             }
             if (user->n_roles == NL_STATE_USER_ROLES_MAX) {
@@ -216,7 +208,7 @@ static int replace_member(struct nl_state *state, const Record *old, Nodelink__V
 }
 
 static bool is_group_member(const Record *record, const char *group) {
-    return contains_string(record->user->sso_groups, record->user->n_sso_groups, group);
+    return nl_text_is_among(group, record->user->sso_groups, record->user->n_sso_groups);
 }
 
 static bool group_members_fit_limits(const struct nl_state *state,

@@ -95,8 +95,6 @@ bool nl_agent_check(struct nl_check *c, const struct nl_rec *rec) {
     MUST(c, (a->set_labels != NULL) == (a->n_set_labels > 0), "agent", a->id);
     MUST(c, (a->all_labels != NULL) == (a->n_set_labels > 0), "agent", a->id);
     MUST(c, a->n_set_labels <= NL_STATE_LABELS_MAX, "agent", a->id);
-    bool deleted = a->connection == NL_AGENT_DELETED;
-    MUST(c, a->marked == (a->n_set_labels > 0 || deleted), "agent", a->id);
     MUST(c, a->created_ms != 0 && a->created_ms <= now, "agent", a->id);
     MUST(c, a->connected_ms <= now && a->disconnected_ms <= now, "agent", a->id);
     // Each attempt takes a new place.

@@ -18,7 +18,6 @@ enum nl_feature {
     NL_FEATURE_EXPIRED_AGENTS = 17,
     NL_FEATURE_FAILURE_DETAILS = 17,  // serial numbers, and texts that end with a whole character
     NL_FEATURE_HOOKS = 17,            // and steps, pick and reboot_if
-    NL_FEATURE_ISSUER_MAPPINGS = 17,
     NL_FEATURE_KEPT_RUNS = 17,
     NL_FEATURE_KILL_REPORTS = 17,  // how an agent has stopped a command
     NL_FEATURE_MACHINES = 17,
@@ -40,7 +39,6 @@ enum nl_feature {
     NL_FEATURE_HOST_PHASES = 18,   // runs store struct nl_run_host, and steps end like batches
     NL_FEATURE_IDENTITY = 18,      // nl_identity_judge decides, and earlier boots are remembered
     NL_FEATURE_LARGE_JOBS = 18,
-    NL_FEATURE_RESTORED_CURSORS = 18,
     NL_FEATURE_RUN_RETENTION = 18,
     NL_FEATURE_UNFINISHED = 18,
 
@@ -51,9 +49,8 @@ enum nl_feature {
     NL_FEATURE_OLD_TOKENS = 19,         // AgentTokenRevoke.keep_newest
     NL_FEATURE_OWN_NAMES = 19,  // Machine.own_names tells a cloned container from its original
     NL_FEATURE_RUN_ACTIONS = 19,
-    NL_FEATURE_SECRET_OUTPUT = 19,    // a notification says that it omits output with a secret
-    NL_FEATURE_SKIPPED_HOSTS = 19,    // a schedule remembers which hosts it keeps skipping
-    NL_FEATURE_STORED_DEFAULTS = 19,  // a run keeps the defaults of its job's parameters
+    NL_FEATURE_SECRET_OUTPUT = 19,  // a notification says that it omits output with a secret
+    NL_FEATURE_SKIPPED_HOSTS = 19,  // a schedule remembers which hosts it keeps skipping
 };
 
 #endif

@@ -1,6 +1,7 @@
 #include "cluster/state/fleet.h"
 
 #include "cluster/state/internal.h"
+#include "common/proto/outdated.h"
 
 // Returns the node's entry, or else a free one. Returns NULL if more nodes have agents than any
 // cluster has members.
@@ -36,9 +37,11 @@ static void count_owner(struct nl_fleet_index *fleet, struct nl_agent_rec *rec) 
 }
 
 static bool is_troubled(const struct nl_agent *agent) {
-    return agent->connection == NL_AGENT_CONNECTED && agent->facts != NULL &&
-           (agent->facts->disk_low || agent->facts->config_error[0] != '\0' ||
-            agent->facts->disk_error[0] != '\0');
+    const Nodelink__V1__HostFacts *facts = agent->facts;
+    bool reports_problem = facts != NULL && (facts->disk_low || facts->config_error[0] != '\0' ||
+                                             facts->disk_error[0] != '\0');
+    return agent->connection == NL_AGENT_CONNECTED &&
+           (reports_problem || nl_version_is_outdated(agent->version));
 }
 
 void nl_fleet_index_update(struct nl_state *state, struct nl_agent_rec *rec) {

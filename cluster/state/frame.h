@@ -13,19 +13,10 @@
 // deleted or have labels from the cluster; 6: users, roles, users' tokens; 7: runs, schedules,
 // agents that are paused; 8: groups, jobs, agents that take secrets, tasks with a trace.
 // 9: everything that feature version 15 stores; 10: the same for 16; 11: for 17; 12: for 18.
-// 13: for 19. Earlier versions are the same without, and still read.
+// 13: for 19. Each version only adds to the one before it, so all of them can be read.
+// After raising this, keep writing the last release's version until the new feature version
+// applies.
 #define NL_SNAPSHOT_VERSION 13u
-#define NL_SNAPSHOT_VERSION_NO_LOCK_QUEUE 12u
-#define NL_SNAPSHOT_VERSION_NO_PHASES 11u
-#define NL_SNAPSHOT_VERSION_NO_SHELLS 10u
-#define NL_SNAPSHOT_VERSION_NO_PLANS 9u
-#define NL_SNAPSHOT_VERSION_NO_RULES 8u
-#define NL_SNAPSHOT_VERSION_NO_HOSTS 7u
-#define NL_SNAPSHOT_VERSION_NO_RUNS 6u
-#define NL_SNAPSHOT_VERSION_NO_USERS 5u
-#define NL_SNAPSHOT_VERSION_NO_JOINS 4u
-#define NL_SNAPSHOT_VERSION_WHOLE_SPECS 3u
-#define NL_SNAPSHOT_VERSION_NO_EVENTS 2u
 #define NL_FRAME_HEAD 5u
 
 #define NL_FRAME(ID, table, frame, ...) NL_FRAME_##ID = (frame),

@@ -63,9 +63,6 @@ static int remove_agent(struct nl_state *state, const struct nl_gone_at *at) {
         return NL_OK;
     }
     state->counts.agents[NL_AGENT_DELETED]--;
-    state->counts.agents_marked--;
-    state->counts.agents_paused -= rec->agent.counted_paused;
-    state->counts.agents_sealing -= rec->agent.counted_sealing;
     return nl_table_delete(state, &state->agents, at->slot);
 }
 

@@ -20,9 +20,9 @@ enum item {
     NL_RECORD_TYPES(ITEM, ITEM)
 };
 
-// Nearly every record fits into `data` and is hashed there at once. Of a larger one protobuf-c
-// gives the encoding as it is made, in many small pieces; when they don't fit they are streamed. No
-// memory is asked for, so hashing can't fail.
+// protobuf-c gives a record's encoding in many small pieces. Nearly every record fits into `data`
+// and is hashed there at once; a larger one is streamed. Nothing is allocated, so hashing can't
+// fail.
 struct feed {
     ProtobufCBuffer buffer;
     size_t len;
@@ -61,13 +61,6 @@ static struct nl_sum feed_end(const struct feed *feed) {
 
 static struct nl_sum hash_message(enum item item, const ProtobufCMessage *message) {
     struct feed feed;
-    uint8_t *encoded;
-    if (nl_canonical_encode(message, feed.data + 1, sizeof feed.data - 1, &encoded)) {
-        encoded[-1] = (uint8_t)item;
-        XXH128_hash_t h =
-            XXH3_128bits(encoded - 1, (size_t)(feed.data + sizeof feed.data - encoded) + 1);
-        return (struct nl_sum){.lo = h.low64, .hi = h.high64};
-    }
     feed_begin(&feed, item);
     protobuf_c_message_pack_to_buffer(message, &feed.buffer);
     return feed_end(&feed);

@@ -336,7 +336,6 @@ struct nl_state_snapshot {
     uint64_t clock_ms;
     struct nl_globals globals;
     struct nl_sum hash;  // as nl_state_hash at begin
-    uint64_t specs_trimmed, specs_traced, agents_marked, agents_paused, agents_sealing;
     NL_PER_RECORD_TYPE(struct nl_frozen, NL_FROZEN_MEMBER);
     struct nl_frozen_events events;
     struct nl_grave *graves;  // from the end on; until then they are the state's
@@ -404,21 +403,9 @@ struct nl_arena {
     alignas(16) uint8_t block[8192];
 };
 void nl_arena_reset(struct nl_arena *arena);
-// NULL: beyond `left`, or no memory. Aligned for any type, not zeroed.
-void *nl_arena_alloc(struct nl_arena *arena, size_t size);
 // As nl_message_decode. The message is good until the next decode or reset; it is not freed.
 ProtobufCMessage *nl_arena_decode(struct nl_arena *arena, const ProtobufCMessageDescriptor *type,
                                   const uint8_t *data, size_t len, size_t memory_max, int *ret_err);
-// decode.c: as nl_arena_decode, for bytes that packing the message would give again; NULL: these
-// aren't such bytes, or are of a kind that no record has, or no memory. nl_arena_decode judges
-// then.
-ProtobufCMessage *nl_canonical_decode(struct nl_arena *arena,
-                                      const ProtobufCMessageDescriptor *type, const uint8_t *data,
-                                      size_t len, size_t memory_max);
-// encode.c: packs the message into the end of the buffer; it begins at *ret. false: it doesn't fit,
-// or is of a kind that no record has; protobuf-c has to pack it.
-bool nl_canonical_encode(const ProtobufCMessage *message, uint8_t *buffer, size_t size,
-                         uint8_t **ret);
 // The array of labels in one block. Nothing to copy gives NULL.
 int nl_labels_compact(Nodelink__V1__Label *const *labels, size_t n, Nodelink__V1__Label ***ret);
 // Whether every string in it is UTF-8.
@@ -466,7 +453,7 @@ struct nl_sum nl_hash_run_plan(const struct nl_run *run);
 // The run's part of state.sum, given the hash of its plan.
 struct nl_sum nl_hash_run(const struct nl_run *run, struct nl_sum plan_hash);
 struct nl_sum nl_hash_task(const struct nl_task *task);
-// The same of a task's canonical encoding.
+// The same, from the task's encoding.
 struct nl_sum nl_hash_task_bytes(const uint8_t *data, size_t len);
 struct nl_sum nl_hash_event(const struct nl_event *event);
 struct nl_sum nl_hash_done(const struct nl_proposer_rec *proposer, const struct nl_done *done);

@@ -34,7 +34,9 @@ struct nl_arena_extra {
     max_align_t data[];
 };
 
-void *nl_arena_alloc(struct nl_arena *arena, size_t size) {
+// NULL: beyond `left`, or no memory. Aligned for any type, not zeroed.
+static void *arena_alloc(void *user, size_t size) {
+    struct nl_arena *arena = user;
     if (size > arena->left) {
         return NULL;
     }
@@ -60,10 +62,6 @@ void *nl_arena_alloc(struct nl_arena *arena, size_t size) {
     }
     extra->used += size;
     return (uint8_t *)extra->data + extra->used - size;
-}
-
-static void *arena_alloc(void *arena, size_t size) {
-    return nl_arena_alloc(arena, size);
 }
 
 static void arena_free(void *data, void *block) {

@@ -6,6 +6,7 @@
 #include "cluster/state/machines.h"
 #include "cluster/state/runs/kept.h"
 #include "cluster/state/runs/unfinished_index.h"
+#include "common/base/buf.h"
 
 #define RECORD_MEMORY_MAX ((size_t)256 << 20)
 
@@ -16,9 +17,9 @@ struct nl_reader {
     const uint8_t *data;
     size_t len;
     size_t at;
-    const uint8_t *payload;  // of the message at hand
+    const uint8_t *payload;  // of the current message
     size_t payload_len;
-    bool canonical;  // it is what packing the message gives
+    bool repacks;  // a task's hash is not taken from its stored bytes
 };
 
 struct frame {
@@ -32,8 +33,7 @@ static int next_frame(struct nl_reader *r, struct frame *ret) {
         return NL_ECORRUPT;
     }
     const uint8_t *head = r->data + r->at;
-    size_t len =
-        (size_t)head[0] | (size_t)head[1] << 8 | (size_t)head[2] << 16 | (size_t)head[3] << 24;
+    size_t len = nl_get_little_endian(head, 4);
     if (r->len - r->at - NL_FRAME_HEAD < len) {
         return NL_ECORRUPT;
     }
@@ -54,14 +54,9 @@ static int next_message(struct nl_reader *r, enum nl_frame_type type,
         return NL_ECORRUPT;
     }
     ProtobufCMessage *message =
-        nl_canonical_decode(r->arena, descriptor, frame.payload, frame.len, RECORD_MEMORY_MAX);
+        nl_arena_decode(r->arena, descriptor, frame.payload, frame.len, RECORD_MEMORY_MAX, &rv);
     r->payload = frame.payload;
     r->payload_len = frame.len;
-    r->canonical = message != NULL;
-    if (message == NULL) {
-        message =
-            nl_arena_decode(r->arena, descriptor, frame.payload, frame.len, RECORD_MEMORY_MAX, &rv);
-    }
     if (message != NULL) {
         *(ProtobufCMessage **)ret = message;
     }
@@ -293,13 +288,6 @@ static int check_spec_hash(const struct nl_task *task) {
     return fits < 0 ? fits : fits == 1 ? NL_OK : NL_ECORRUPT;
 }
 
-// The record says what the message at hand did, so its hash is that of the bytes.
-static int insert_task(const struct nl_reader *r, struct nl_task_rec *rec, uint32_t agent_slot) {
-    struct nl_sum hash =
-        r->canonical ? nl_hash_task_bytes(r->payload, r->payload_len) : nl_hash_task(&rec->task);
-    return nl_task_insert_hashed(r->state, rec, agent_slot, hash);
-}
-
 int nl_task_load(const struct nl_reader *r, const void *record) {
     const Nodelink__V1__TaskRecord *m = record;
     struct nl_state *state = r->state;
@@ -317,7 +305,9 @@ int nl_task_load(const struct nl_reader *r, const void *record) {
     int rv = fill_task(&rec->task, m);
     rv = rv == NL_OK ? check_spec_hash(&rec->task) : rv;
     if (rv == NL_OK) {
-        rv = insert_task(r, rec, agent->head.slot);
+        struct nl_sum hash =
+            r->repacks ? nl_hash_task(&rec->task) : nl_hash_task_bytes(r->payload, r->payload_len);
+        rv = nl_task_insert_hashed(state, rec, agent->head.slot, hash);
     }
     if (rv != NL_OK) {
         nl_task_rec_free(state, rec);
@@ -595,8 +585,8 @@ static int read_snapshot(struct nl_reader *r) {
     return rv;
 }
 
-int nl_state_load(const struct nl_state *like, const uint8_t *data, size_t len,
-                  struct nl_state **ret) {
+static int load_state(const struct nl_state *like, const uint8_t *data, size_t len, bool repacks,
+                      struct nl_state **ret) {
     struct nl_state *fresh;
     struct nl_arena arena;
     memset(&arena, 0, offsetof(struct nl_arena, block));
@@ -604,7 +594,8 @@ int nl_state_load(const struct nl_state *like, const uint8_t *data, size_t len,
     if (rv != NL_OK) {
         return rv;
     }
-    struct nl_reader r = {.state = fresh, .arena = &arena, .data = data, .len = len};
+    struct nl_reader r = {
+        .state = fresh, .arena = &arena, .data = data, .len = len, .repacks = repacks};
     rv = read_snapshot(&r);
     nl_arena_reset(&arena);
     if (rv != NL_OK) {
@@ -613,6 +604,14 @@ int nl_state_load(const struct nl_state *like, const uint8_t *data, size_t len,
     }
     *ret = fresh;
     return NL_OK;
+}
+
+// Packing each task again for its hash would take a quarter of the time, so the first try hashes
+// the stored bytes. The state hash shows whether they were in the form that packing gives.
+int nl_state_load(const struct nl_state *like, const uint8_t *data, size_t len,
+                  struct nl_state **ret) {
+    int rv = load_state(like, data, len, false, ret);
+    return rv == NL_ECORRUPT ? load_state(like, data, len, true, ret) : rv;
 }
 
 void nl_state_swap(struct nl_state *a, struct nl_state *b) {

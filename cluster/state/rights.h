@@ -25,8 +25,6 @@ struct nl_wish {
 const char *nl_access_verb(const Nodelink__V1__TaskSpec *spec);
 const char *nl_wish_host_user(const struct nl_wish *wish);  // "": the agent's own user
 
-bool nl_role_forwards(const Nodelink__V1__Role *role);  // has the permission `forward`
-
 // The first reason why a role does not allow an action.
 enum nl_lack {
     NL_LACK_NOTHING,

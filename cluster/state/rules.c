@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "cluster/state/internal.h"
+#include "common/proto/feature_version.h"
 
 static const char SIGN[] = "+rules.";
 enum { RULES_LIMIT = 1000000 };
@@ -25,11 +26,18 @@ uint32_t nl_node_rules(const struct nl_node *node) {
     return rules;
 }
 
+bool nl_state_is_supported(const struct nl_state *state) {
+    return state->globals.rules >= NL_FEATURE_VERSION_OLDEST;
+}
+
 uint32_t nl_state_common_rules(const struct nl_state *state, const uint64_t *nodes, size_t n,
-                               uint64_t *ret_node) {
+                               uint32_t unseen, uint64_t *ret_node) {
     uint32_t common = NL_STATE_RULES;
     for (size_t i = 0; i < n; i++) {
-        uint32_t rules = nl_node_rules(nl_state_node(state, nodes[i]));
+        const struct nl_node *node = nl_state_node(state, nodes[i]);
+        uint32_t rules = node != nullptr ? nl_node_rules(node) : unseen;
+        // Whatever a node reported earlier, it can follow this log only with the state's version.
+        rules = rules > state->globals.rules ? rules : state->globals.rules;
         if (rules < common) {
             common = rules;
             *ret_node = nodes[i];

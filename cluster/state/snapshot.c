@@ -3,6 +3,7 @@
 #include "cluster/state/frame.h"
 #include "cluster/state/internal.h"
 #include "cluster/state/planted.h"
+#include "common/base/buf.h"
 
 // ---- begin, end ----
 
@@ -37,11 +38,6 @@ int nl_state_snapshot_begin(struct nl_state *state, struct nl_state_snapshot **r
     }
     snapshot->index = state->index;
     snapshot->clock_ms = state->clock_ms;
-    snapshot->specs_trimmed = state->counts.specs_trimmed;
-    snapshot->specs_traced = state->counts.specs_traced;
-    snapshot->agents_marked = state->counts.agents_marked;
-    snapshot->agents_paused = state->counts.agents_paused;
-    snapshot->agents_sealing = state->counts.agents_sealing;
     snapshot->globals = state->globals;
     snapshot->hash = nl_hash_final(state);
     int rv = nl_events_freeze(&state->events, &snapshot->events);
@@ -163,25 +159,13 @@ static int put_head(struct out *out, enum nl_frame_type type, size_t len) {
         return NL_ENOMEM;
     }
     uint8_t *head = out->data + out->len;
-    for (int i = 0; i < 4; i++) {
-        head[i] = (uint8_t)(len >> (8 * i));
-    }
+    nl_put_little_endian(head, len, 4);
     head[4] = (uint8_t)type;
     out->len += NL_FRAME_HEAD;
     return NL_OK;
 }
 
 static int put(struct out *out, enum nl_frame_type type, const ProtobufCMessage *message) {
-    uint8_t small[2048], *encoded;
-    if (nl_canonical_encode(message, small, sizeof small, &encoded)) {
-        size_t n = (size_t)(small + sizeof small - encoded);
-        if (put_head(out, type, n) != NL_OK) {
-            return NL_ENOMEM;
-        }
-        memcpy(out->data + out->len, encoded, n);
-        out->len += n;
-        return NL_OK;
-    }
     size_t len = protobuf_c_message_get_packed_size(message);
     int rv = put_head(out, type, len);
     if (rv == NL_OK) {
@@ -255,64 +239,9 @@ static int put_events(struct out *out, const struct nl_frozen_events *events,
     return rv;
 }
 
-// An earlier version would take a role that is for some jobs for one without limits.
-static bool is_role_of_jobs(const void *message) {
-    const Nodelink__V1__AccessRecord *m = message;
-    return m->role != NULL && m->role->n_jobs > 0;
-}
-
-// It would start this one at no time, or at a wrong one.
-static bool is_for_one_time(const void *message) {
-    const Nodelink__V1__ScheduleRecord *m = message;
-    return m->schedule != NULL && m->schedule->at_ms != 0;
-}
-
-static bool has_note(const struct nl_frozen *notes, bool (*is_new)(const void *message)) {
-    for (uint32_t p = 0; p < notes->pages_used; p++) {
-        for (uint32_t i = 0; i < NL_PAGE_SLOTS; i++) {
-            const struct nl_rec *rec = notes->pages[p]->slots[i];
-            if (rec != NULL && is_new(NL_CONTAINER(rec, struct nl_note_rec, head)->message)) {
-                return true;
-            }
-        }
-    }
-    return false;
-}
-
-static uint32_t version_for_rules(uint32_t rules) {
-    if (rules >= NL_FEATURE_LOCK_QUEUE) {
-        return NL_SNAPSHOT_VERSION;
-    }
-    if (rules >= NL_FEATURE_HOST_PHASES) {
-        return NL_SNAPSHOT_VERSION_NO_LOCK_QUEUE;
-    }
-    if (rules >= NL_STATE_RULES_SHELLS) {
-        return NL_SNAPSHOT_VERSION_NO_PHASES;
-    }
-    return rules >= NL_STATE_RULES_PLANS ? NL_SNAPSHOT_VERSION_NO_SHELLS
-                                         : NL_SNAPSHOT_VERSION_NO_PLANS;
-}
-
 static int put_header(struct out *out, const struct nl_state_snapshot *snapshot) {
     Nodelink__V1__SnapshotHeader header = NODELINK__V1__SNAPSHOT_HEADER__INIT;
-    bool joins = snapshot->join_tokens.count > 0 || snapshot->agents_marked > 0;
-    // What an earlier version can read is written as one of its own: a follower of that version may
-    // have to load it.
-    bool runs =
-        snapshot->runs.count > 0 || snapshot->schedules.count > 0 || snapshot->agents_paused > 0;
-    bool hosts = snapshot->groups.count > 0 || snapshot->jobs.count > 0 ||
-                 has_note(&snapshot->access, is_role_of_jobs) ||
-                 has_note(&snapshot->schedules, is_for_one_time) || snapshot->agents_sealing > 0 ||
-                 snapshot->specs_traced > 0;
-    uint32_t rules = snapshot->globals.rules;
-    header.version = rules != 0                    ? version_for_rules(rules)
-                     : hosts                       ? NL_SNAPSHOT_VERSION_NO_RULES
-                     : runs                        ? NL_SNAPSHOT_VERSION_NO_HOSTS
-                     : snapshot->access.count > 0  ? NL_SNAPSHOT_VERSION_NO_RUNS
-                     : joins                       ? NL_SNAPSHOT_VERSION_NO_USERS
-                     : snapshot->specs_trimmed > 0 ? NL_SNAPSHOT_VERSION_NO_JOINS
-                     : snapshot->events.count > 0  ? NL_SNAPSHOT_VERSION_WHOLE_SPECS
-                                                   : NL_SNAPSHOT_VERSION_NO_EVENTS;
+    header.version = NL_SNAPSHOT_VERSION;
     header.index = snapshot->index;
     header.clock_ms = snapshot->clock_ms;
     nl_globals_to_message(&snapshot->globals, &header);

@@ -21,8 +21,6 @@ void nl_specs_add(struct nl_state *state, struct nl_task_rec *rec) {
     task->spec_bytes = (uint32_t)protobuf_c_message_get_packed_size(&task->spec->base);
     state->counts.specs_bytes += task->spec_bytes;
     state->counts.specs_active_bytes += nl_task_is_terminal(task->state) ? 0 : task->spec_bytes;
-    state->counts.specs_trimmed += nl_task_spec_trimmed(task);
-    state->counts.specs_traced += task->spec->traceparent[0] != '\0';
 }
 
 int nl_specs_ended(struct nl_state *state, const struct nl_task_rec *rec) {
@@ -40,8 +38,6 @@ static void remove_from_spec_ledger(struct nl_state *state, const struct nl_task
 
 void nl_specs_remove(struct nl_state *state, const struct nl_task_rec *rec) {
     state->counts.specs_bytes -= rec->task.spec_bytes;
-    state->counts.specs_trimmed -= nl_task_spec_trimmed(&rec->task);
-    state->counts.specs_traced -= rec->task.spec->traceparent[0] != '\0';
     if (can_trim_spec(&rec->task)) {
         remove_from_spec_ledger(state, rec);
     }
@@ -90,7 +86,6 @@ static int trim_next_spec(struct nl_apply *a) {
     }
     remove_from_spec_ledger(state, rec);
     state->counts.specs_bytes -= rec->task.spec_bytes;
-    state->counts.specs_traced -= rec->task.spec->traceparent[0] != '\0';
     nl_release(state, rec->task.spec);
     rec->task.spec = rest;
     nl_specs_add(state, rec);

@@ -60,9 +60,6 @@ enum nl_agent_connection {
 #define NL_STATE_RULES 19u          // Command.rules of what is proposed today
 #define NL_STATE_RULES_UNSAID 1u    // of a node whose version names none
 #define NL_STATE_RULES_TRIM 8u      // the first that trim specs of ended tasks
-#define NL_STATE_RULES_JOIN 9u      // the first by which agents join
-#define NL_STATE_RULES_MEMBERS 11u  // the first by which nodes are added and removed
-#define NL_STATE_RULES_INPUT 10u    // the first of nodes that pass input on to tasks
 #define NL_STATE_RULES_ACCESS 11u   // the first by which there are users
 #define NL_STATE_RULES_RUNS 12u     // the first by which there are runs and schedules
 #define NL_STATE_RULES_HOSTS 13u    // the first with groups, jobs, users of hosts, bounds, secrets
@@ -152,17 +149,14 @@ struct nl_agent {
     // nothing is set. See nl_agent_labels.
     Nodelink__V1__Label **labels, **set_labels, **all_labels;
     size_t n_labels, n_set_labels, n_all_labels;
-    bool marked;  // is among counts.agents_marked; derived
     uint32_t capacity;
     bool extended;  // speaks the extensions: has a journal, can resume
     uint64_t created_ms, connected_ms, disconnected_ms;
     char *disconnect_reason;  // or NULL
     char *paused;             // why it gets no new tasks; NULL: it does
-    bool counted_paused;      // is among counts.agents_paused; derived
     // PEM: for whom secrets of its tasks are sealed; NULL: it takes none.
     char *sealing_certificate;
-    char *host_boot_id;    // the kernel's; NULL: the agent does not report it
-    bool counted_sealing;  // is among counts.agents_sealing; derived
+    char *host_boot_id;  // the kernel's; NULL: the agent does not report it
     // In one block; NULL: the agent reported none, or registered before NL_STATE_RULES_SAFE.
     Nodelink__V1__HostFacts *facts;
     Nodelink__V1__AgentMachines *machines;  // in one block, or NULL; see machines.h
@@ -389,10 +383,11 @@ uint64_t nl_state_proposer_boot(const struct nl_state *state, uint64_t node);
 // have the id of one that was removed. Not while a snapshot is being taken. NL_ENOMEM: the state
 // may be half changed.
 int nl_state_forget_proposers(struct nl_state *state);
-// The rules that all of these nodes know, at most this program's: what may be proposed now. If that
-// is less, *ret_node is a node with the fewest.
+// The feature version that may be proposed now: the highest that all of these nodes support, at
+// most this program's and at least the state's. A node that was never up counts as `unseen`. If the
+// result is below this program's, *ret_node is a node with the lowest version.
 uint32_t nl_state_common_rules(const struct nl_state *state, const uint64_t *nodes, size_t n,
-                               uint64_t *ret_node);
+                               uint32_t unseen, uint64_t *ret_node);
 
 // Applies one encoded Command of the log entry at `index` (an entry holds many commands, all
 // applied with its index). NL_OK in every case of the domain. NL_ECORRUPT (can't be decoded),
@@ -416,6 +411,9 @@ bool nl_state_is_safe(const struct nl_state *state);
 bool nl_state_has_plans(const struct nl_state *state);
 // The same for one feature of version 15 or later.
 bool nl_state_has(const struct nl_state *state, enum nl_feature feature);
+// The same for NL_FEATURE_VERSION_OLDEST. Until then, nodes refuse requests and plan no work, so
+// the code outside the state machine needs no rules of earlier versions.
+bool nl_state_is_supported(const struct nl_state *state);
 
 // ---- queries ---------------------------------------------------------------
 
@@ -466,11 +464,10 @@ const struct nl_agent *nl_state_agent_next(const struct nl_state *state, const c
 // The same without a lookup, for a pass over all agents. NULL begins / ends.
 const struct nl_agent *nl_state_agent_after(const struct nl_state *state,
                                             const struct nl_agent *agent);
-// The same for connected agents that report a nearly full disk or a configuration error.
+// The same for connected agents that are outdated, or report a disk or configuration problem.
 // `after` must be one of them, or NULL.
 const struct nl_agent *nl_state_troubled_next(const struct nl_state *state,
                                               const struct nl_agent *after);
-bool nl_state_stores_agent_status(const struct nl_state *state);  // see nl_facts_have_status
 const struct nl_node *nl_state_node_next(const struct nl_state *state, uint64_t after_id);
 const struct nl_join_token *nl_state_join_token_next(const struct nl_state *state,
                                                      const char *after_id);
@@ -608,16 +605,11 @@ struct nl_state_counts {
     uint64_t tasks[9];                                   // by enum nl_task_state
     uint64_t agents[7];                                  // by enum nl_agent_connection
     uint64_t tasks_total, agents_total, tasks_terminal;  // agents: without deleted ones
-    uint64_t agents_marked;  // that a snapshot of version 4 can't hold: labelled, deleted
-    uint64_t agents_paused;
     uint64_t agents_held;
-    uint64_t tasks_held;      // not terminal
-    uint64_t agents_sealing;  // with a sealing_certificate
+    uint64_t tasks_held;  // not terminal
     uint64_t tails_bytes;
     uint64_t specs_bytes, specs_active_bytes;  // encoded; of all tasks, of those not terminal
     uint64_t specs_large;                      // of terminal tasks: can be trimmed
-    uint64_t specs_trimmed;
-    uint64_t specs_traced;  // with a traceparent: earlier versions would find their hashes wrong
 };
 void nl_state_counts(const struct nl_state *state, struct nl_state_counts *ret);  // O(1)
 // finished_ms of the oldest terminal task (0: none): tells the leader whether to prune.

@@ -1,5 +1,6 @@
 #include "common/base/crypto.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
@@ -126,28 +127,40 @@ bool nl_equal_const_time(const void *a, const void *b, size_t len) {
 }
 
 void nl_hex_encode(const void *data, size_t len, char *out) {
-    static const char digits[] = "0123456789abcdef";
-    const uint8_t *in = data;
-    for (size_t i = 0; i < len; i++) {
-        out[2 * i] = digits[in[i] >> 4];
-        out[2 * i + 1] = digits[in[i] & 15];
+    require(OPENSSL_buf2hexstr_ex(out, 2 * len + 1, nullptr, data, len, '\0'), "hex encoding");
+    for (; *out != '\0'; out++) {
+        *out = (char)tolower((unsigned char)*out);
     }
-    out[2 * len] = '\0';
 }
 
-int nl_hex_digit(char c) {
-    if (c >= '0' && c <= '9') {
-        return c - '0';
+// The text is checked first, because a failure would stay in OpenSSL's error queue, where TLS
+// code would find it.
+int nl_hex_decode(const char *hex, uint8_t *out, size_t len) {
+    if (strspn(hex, "0123456789abcdefABCDEF") != 2 * len || hex[2 * len] != '\0') {
+        return NL_EINVAL;
     }
-    if (c >= 'a' && c <= 'f') {
-        return c - 'a' + 10;
-    }
-    if (c >= 'A' && c <= 'F') {
-        return c - 'A' + 10;
-    }
-    return -1;
+    require(OPENSSL_hexstr2buf_ex(out, len, nullptr, hex, '\0'), "hex decoding");
+    return NL_OK;
 }
 
+size_t nl_base64_encode(const void *data, size_t len, char *out) {
+    require(len <= INT32_MAX / 4 * 3, "base64 length");
+    return (size_t)EVP_EncodeBlock((uint8_t *)out, data, (int)len);
+}
+
+static void translate(char *text, const char *from, const char *to) {
+    for (; (text = strpbrk(text, from)) != nullptr; text++) {
+        *text = to[strchr(from, *text) - from];
+    }
+}
+
+void nl_base64url_encode(const void *data, size_t len, char *out) {
+    nl_base64_encode(data, len, out);
+    translate(out, "+/", "-_");
+}
+
+// EVP_DecodeBlock alone would skip blanks at both ends, accept '=' anywhere, and count the padding
+// as data.
 int nl_base64_decode(const char *text, uint8_t **ret, size_t *ret_len) {
     static const char DIGITS[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     size_t len = strlen(text), digits = strspn(text, DIGITS), padding = len - digits;
@@ -158,24 +171,29 @@ int nl_base64_decode(const char *text, uint8_t **ret, size_t *ret_len) {
     if (out == NULL) {
         return NL_ENOMEM;
     }
-    int n = len > 0 ? EVP_DecodeBlock(out, (const uint8_t *)text, (int)len) : 0;
-    require(n >= 0, "EVP_DecodeBlock");
+    require(EVP_DecodeBlock(out, (const uint8_t *)text, (int)len) >= 0, "EVP_DecodeBlock");
     *ret = out;
-    *ret_len = (size_t)n - padding;
+    *ret_len = len / 4 * 3 - padding;
+    out[*ret_len] = '\0';
     return NL_OK;
 }
 
-int nl_hex_decode(const char *hex, uint8_t *out, size_t len) {
-    if (strlen(hex) != 2 * len) {
-        return NL_EINVAL;
+size_t nl_base64url_decode(const char *text, size_t len, uint8_t *out, size_t size) {
+    char *padded = nullptr;
+    uint8_t *data = nullptr;
+    size_t n = 0;
+    if (len > INT32_MAX ||
+        asprintf(&padded, "%.*s%.*s", (int)len, text, (int)(-len % 4), "===") < 0) {
+        return SIZE_MAX;
     }
-    for (size_t i = 0; i < 2 * len; i++) {
-        if (nl_hex_digit(hex[i]) < 0) {
-            return NL_EINVAL;
-        }
+    translate(padded, "-_", "+/");
+    bool ok = nl_base64_decode(padded, &data, &n) == NL_OK && n <= size && n == len * 3 / 4;
+    if (ok) {
+        nl_base64url_encode(data, n, padded);  // only the one encoding of these bytes is valid
+        ok = memcmp(padded, text, len) == 0;
+        memcpy(out, data, n);
     }
-    for (size_t i = 0; i < len; i++) {
-        out[i] = (uint8_t)(nl_hex_digit(hex[2 * i]) << 4 | nl_hex_digit(hex[2 * i + 1]));
-    }
-    return NL_OK;
+    free(padded);
+    free(data);
+    return ok ? n : SIZE_MAX;
 }

@@ -1,4 +1,4 @@
-// Random bytes, SHA-256, HMAC-SHA-256, hex and constant-time comparison, using OpenSSL.
+// Random bytes, SHA-256, HMAC-SHA-256, hex, base64 and constant-time comparison, using OpenSSL.
 #ifndef NODELINK_COMMON_BASE_CRYPTO_H
 #define NODELINK_COMMON_BASE_CRYPTO_H
 
@@ -28,10 +28,18 @@ bool nl_equal_const_time(const void *a, const void *b, size_t len);
 
 // out holds 2 * len + 1.
 void nl_hex_encode(const void *data, size_t len, char *out);
-int nl_hex_digit(char c);  // its value, or -1
 // NL_EINVAL unless hex is exactly 2 * len hex digits.
 int nl_hex_decode(const char *hex, uint8_t *out, size_t len);
-// *ret is owned. NL_EINVAL: it is not all base64, with its padding; NL_ENOMEM.
+
+#define NL_BASE64_SIZE(len) (((len) + 2) / 3 * 4 + 1)
+// Both write padding and a NUL. `out` holds NL_BASE64_SIZE(len). Returns the text's length.
+size_t nl_base64_encode(const void *data, size_t len, char *out);
+void nl_base64url_encode(const void *data, size_t len, char *out);
+// *ret is owned, and a NUL follows it. NL_EINVAL: it is not all base64, with its padding;
+// NL_ENOMEM.
 int nl_base64_decode(const char *text, uint8_t **ret, size_t *ret_len);
+// Returns the decoded length, or SIZE_MAX if the text is invalid or too long. Padding, spaces and
+// nonzero trailing bits are rejected, so that each value has one encoding.
+size_t nl_base64url_decode(const char *text, size_t len, uint8_t *out, size_t size);
 
 #endif

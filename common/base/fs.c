@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "common/base/err.h"
+#include "common/base/log.h"
 #include "common/base/outfile.h"
 
 enum { SECRET_LEN_MAX = 64 * 1024, PATH_LEN_MAX = 4096 };
@@ -106,6 +107,12 @@ int nl_fs_read_secret(const char *path, char **ret) {
     int rv = nl_fs_read_private(path, SECRET_LEN_MAX, &data, &len, &mode);
     if (rv != NL_OK) {
         return rv;
+    }
+    if (strlen(data) != len) {  // running clusters use what precedes the NUL, so it stays valid
+        nl_log(NL_LOG_WARN, "auth",
+               "the secret ends at a NUL byte, as in a UTF-16 file, so it may be very short; "
+               "replace it with a new secret, and save it as UTF-8",
+               "file", path, NULL);
     }
     size_t end = strcspn(data, "\r\n");
     if (data[end + strspn(data + end, " \t\r\n")] != '\0') {

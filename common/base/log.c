@@ -226,14 +226,9 @@ static void put_code(struct line *l, unsigned code) {
 }
 
 // U+0080 to U+009F, U+2028 and U+2029: controls for some terminals, ends of a line for some readers
-// of logs. 0: another character.
-static unsigned control_at(const char *s) {
-    const unsigned char *c = (const unsigned char *)s;
-    if (c[0] == 0xC2 && c[1] < 0xA0) {
-        return c[1];
-    }
-    bool separator = c[0] == 0xE2 && c[1] == 0x80 && (c[2] == 0xA8 || c[2] == 0xA9);
-    return separator ? 0x2000u + c[2] - 0x80 : 0;
+// of logs.
+static bool is_control(uint32_t c) {
+    return (c >= 0x80 && c < 0xA0) || c == 0x2028 || c == 0x2029;
 }
 
 // Escapes as JSON does; bytes that are no UTF-8 become U+FFFD, so that a line is always
@@ -253,12 +248,12 @@ static void put_escaped(struct line *l, const char *s) {
         } else if (c < 0x80) {
             put(l, s + i, 1);
         } else {
-            n = c >= 0xF0 ? 4 : c >= 0xE0 ? 3 : 2;
-            bool ok = i + n <= end && nl_text_utf8_ok(s + i, n);
-            unsigned control = ok ? control_at(s + i) : 0;
+            uint32_t code = 0;
+            n = nl_text_utf8_char(s + i, end - i, &code);
+            bool ok = n > 0;
             n = ok ? n : 1;
-            if (control != 0) {
-                put_code(l, control);
+            if (is_control(code)) {
+                put_code(l, code);
             } else {
                 put(l, ok ? s + i : "\xEF\xBF\xBD", ok ? n : 3);
             }

@@ -1,5 +1,6 @@
 #include "common/base/text.h"
 
+#include <openssl/asn1.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -26,6 +27,32 @@ bool nl_text_starts_with(const char *text, const char *prefix) {
 bool nl_text_ends_with(const char *text, const char *suffix) {
     size_t len = strlen(text), suffix_len = strlen(suffix);
     return len >= suffix_len && strcmp(text + len - suffix_len, suffix) == 0;
+}
+
+bool nl_text_is_among(const char *word, char *const *list, size_t n) {
+    while (n > 0 && strcmp(list[n - 1], word) != 0) {
+        n--;
+    }
+    return n > 0;
+}
+
+bool nl_text_is_printable(const char *text) {
+    while (*text >= ' ' && *text <= '~') {
+        text++;
+    }
+    return *text == '\0';
+}
+
+void nl_text_list_free(char **list) {
+    for (size_t i = 0; list != nullptr && list[i] != nullptr; i++) {
+        free(list[i]);
+    }
+    free(list);
+}
+
+bool nl_text_is_below(const char *path, const char *directory) {
+    size_t len = strlen(directory);
+    return strncmp(path, directory, len) == 0 && path[len] == '/';
 }
 
 int nl_text_compare(const void *a, const void *b) {
@@ -57,42 +84,25 @@ const char *nl_text_next_line(const char *line) {
     return line + len + (line[len] == '\n');
 }
 
-// Length of the well-formed sequence at s, 0 if there is none (RFC 3629 section 4: no
-// overlong forms, no surrogates, nothing above U+10FFFF).
-static size_t utf8_sequence(const unsigned char *s, size_t left) {
-    unsigned char lead = s[0];
-    if (lead < 0x80) {
-        return lead == 0 ? 0 : 1;
-    }
-    size_t len = lead >= 0xF0 ? 4 : lead >= 0xE0 ? 3 : 2;
-    if (lead < 0xC2 || lead > 0xF4 || left < len) {
+// Replicated rules depend on this result, and what UTF8_getc accepts beyond Unicode's scalar values
+// differs between versions of OpenSSL. So the range is checked here.
+size_t nl_text_utf8_char(const char *s, size_t len, uint32_t *ret) {
+    unsigned long c = 0;
+    int n = UTF8_getc((const unsigned char *)s, len < 4 ? (int)len : 4, &c);
+    if (n <= 0 || c == 0 || c > 0x10FFFF || (c >= 0xD800 && c <= 0xDFFF)) {
         return 0;
     }
-    unsigned char low = 0x80, high = 0xBF;  // range of the second byte
-    if (lead == 0xE0) {
-        low = 0xA0;
-    } else if (lead == 0xED) {
-        high = 0x9F;
-    } else if (lead == 0xF0) {
-        low = 0x90;
-    } else if (lead == 0xF4) {
-        high = 0x8F;
+    if (ret != nullptr) {
+        *ret = (uint32_t)c;
     }
-    if (s[1] < low || s[1] > high) {
-        return 0;
-    }
-    for (size_t i = 2; i < len; i++) {
-        if ((s[i] & 0xC0) != 0x80) {
-            return 0;
-        }
-    }
-    return len;
+    return (size_t)n;
 }
 
 bool nl_text_utf8_ok(const char *s, size_t len) {
     size_t at = 0;
     while (at < len) {
-        size_t n = utf8_sequence((const unsigned char *)s + at, len - at);
+        bool is_ascii = (signed char)s[at] > 0;  // most text, which is not worth a call
+        size_t n = is_ascii ? 1 : nl_text_utf8_char(s + at, len - at, nullptr);
         if (n == 0) {
             return false;
         }
@@ -104,7 +114,7 @@ bool nl_text_utf8_ok(const char *s, size_t len) {
 void nl_text_utf8_mend(char *s) {
     size_t len = strlen(s);
     for (size_t at = 0; at < len;) {
-        size_t n = utf8_sequence((const unsigned char *)s + at, len - at);
+        size_t n = nl_text_utf8_char(s + at, len - at, nullptr);
         if (n == 0) {
             s[at] = '?';
         }

@@ -11,6 +11,12 @@ bool nl_text_is_one_of(char c, const char *set);  // false for NUL
 bool nl_text_starts_with(const char *text, const char *prefix);
 bool nl_text_ends_with(const char *text, const char *suffix);
 bool nl_text_is_listed(const char *word, const char *const *list);  // NULL ends the list
+bool nl_text_is_among(const char *word, char *const *list, size_t n);
+bool nl_text_is_printable(const char *text);  // only ASCII
+// Frees the strings of a list that ends with NULL, and then the list, which may be NULL.
+void nl_text_list_free(char **list);
+// Whether `path` starts with `directory` and a slash.
+bool nl_text_is_below(const char *path, const char *directory);
 // Compares two elements of an array of strings, for qsort and bsearch.
 int nl_text_compare(const void *a, const void *b);
 // Returns the last component of a path. *ret_len excludes the slashes that may follow it.
@@ -18,6 +24,9 @@ const char *nl_text_last_component(const char *path, size_t *ret_len);
 // Returns the start of the next line, or the end of the text.
 const char *nl_text_next_line(const char *line);
 
+// Returns the length of the character that starts the `len` bytes at `s`, and gets its code unless
+// `ret` is NULL. Returns 0 for a NUL, and for bytes that are not well-formed UTF-8.
+size_t nl_text_utf8_char(const char *s, size_t len, uint32_t *ret);
 // Well-formed UTF-8 (RFC 3629), no NUL.
 bool nl_text_utf8_ok(const char *s, size_t len);
 // Bytes that belong to no well-formed character, as where a text was cut, become '?'.

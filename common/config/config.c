@@ -403,8 +403,7 @@ static int load_file(struct loader *l, const char *path) {
     char *text = NULL;
     int rv = nl_textfile_read(path, FILE_LEN_MAX, &text);
     if (rv != NL_OK) {
-        return rv == NL_EINVAL ? fail(l, path, "the file is not text, in UTF-8 or UTF-16")
-                               : fail(l, path, "can't read the file: %s", nl_strerror(rv));
+        return fail(l, path, "can't read the file: %s", nl_textfile_problem(rv));
     }
     rv = load_lines(l, path, true, text);
     free(text);

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/secret.h"
 
 // A node file has the lowest format that no program misreads.
 enum { FORMAT = 1, FORMAT_LATER = 2, FORMAT_BACKUP = 3, BYTES_MAX = 1 << 20 };
@@ -69,10 +70,7 @@ int nl_node_file_write_to(struct nl_outfile *out, const struct nl_node_file *fil
         rv = nl_outfile_write(out, "", 1);
         rv = rv == NL_OK ? nl_outfile_write(out, file->backup, file->backup_len) : rv;
     }
-    if (text != NULL) {
-        explicit_bzero(text, strlen(text));
-    }
-    free(text);
+    nl_free_secret(text);
     json_decref(object);
     return rv;
 }
@@ -177,11 +175,7 @@ int nl_node_file_read_all(const char *path, struct nl_node_file *ret) {
 
 void nl_node_file_close(struct nl_node_file *file) {
     for (size_t i = 0; i < N_TEXTS; i++) {
-        char **text = text_field_at(file, i);
-        if (*text != NULL) {
-            explicit_bzero(*text, strlen(*text));
-        }
-        free(*text);
+        nl_free_secret(*text_field_at(file, i));
     }
     free(file->backup);
     *file = (struct nl_node_file){0};

@@ -11,7 +11,6 @@
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
-#include "common/proto/streams.h"
 
 enum frame { READY = 1, OPEN, DATA, CREDIT, CLOSE, RESET, RETURN };
 enum {
@@ -23,7 +22,7 @@ enum {
     FAST_MS = 500,  // a window grows if half of it is used within this time
     OTHER_FILES = 128,
     IDLE_MS = 1000,     // a connection that sends less than WINDOW_MIN in this time is idle
-    TAKES_RETURNS = 1,  // in READY and OPEN: the sender understands RETURN
+    TAKES_RETURNS = 1,  // in READY and OPEN: without it, 0.5.0 sends no RETURN
 };
 
 struct connection {
@@ -52,7 +51,7 @@ struct nl_mux {
     struct connection *connections[NL_MUX_CONNECTIONS_MAX];
     size_t count, capacity, growth;
     uv_timer_t *idle_check;  // NULL until a window has grown
-    bool paused, peer_takes_returns;
+    bool paused;
     uint64_t header;          // header of the frame that is arriving
     size_t header_len, left;  // header bytes received; data bytes still to come
     uint16_t id;
@@ -71,9 +70,6 @@ void nl_mux_flush(struct nl_mux *m) {
 
 static void put_frame(struct nl_mux *m, enum frame type, uint16_t id, size_t value) {
     uint64_t header = htobe64((uint64_t)type << 48 | (uint64_t)id << 32 | value);
-    if (m->role == NL_MUX_SINGLE) {
-        return;
-    }
     if (m->out_len + HEADER > BATCH) {
         nl_mux_flush(m);
     }
@@ -113,9 +109,6 @@ static void finish_connection(struct connection *c, enum frame how, int error) {
     close_socket(c);
     c->closed = true;
     put_frame(m, how, c->id, (size_t)error);
-    if (m->role == NL_MUX_SINGLE && how == RESET) {
-        m->events->on_failed(m->user, 0);
-    }
 }
 
 static void send_credit(struct connection *c) {
@@ -163,11 +156,10 @@ static bool may_read(const struct connection *c) {
 
 static void read_socket(struct connection *c) {
     struct nl_mux *m = c->mux;
-    bool single = m->role == NL_MUX_SINGLE;
     if (m->out_len > BATCH / 2) {
         nl_mux_flush(m);
     }
-    size_t at = m->out_len + (single ? 0 : HEADER);
+    size_t at = m->out_len + HEADER;
     ssize_t n = recv(c->fd, m->out + at, MIN(BATCH - at, c->credit), 0);
     if (n < 0 && (errno == EAGAIN || errno == EINTR)) {
         return;
@@ -181,12 +173,8 @@ static void read_socket(struct connection *c) {
     put_frame(m, DATA, c->id, (size_t)n);
     m->out_len += (size_t)n;
     c->sent += (size_t)n;
-    c->credit -= single ? 0 : (size_t)n;
+    c->credit -= (size_t)n;
     c->end_sent = n == 0;
-    if (single && c->end_sent) {
-        nl_mux_flush(m);
-        m->events->send(m->user, NULL, 0);
-    }
 }
 
 static void on_socket_ready(uv_poll_t *handle, int status, int events);
@@ -220,7 +208,7 @@ static void update_connection(struct connection *c) {
     if (c->fd >= 0) {
         update_socket(c);
     }
-    if (c->closed && (c->peer_closed || m->role == NL_MUX_SINGLE)) {
+    if (c->closed && c->peer_closed) {
         m->connections[c->id] = NULL;
         m->count--;
         m->growth -= c->window - WINDOW_MIN;
@@ -318,7 +306,7 @@ static void return_idle_credit(uv_timer_t *timer) {
 static void take_credit(struct connection *c, size_t bytes) {
     struct nl_mux *m = c->mux;
     c->credit += bytes;
-    if (!m->peer_takes_returns || c->credit <= WINDOW_MIN) {
+    if (c->credit <= WINDOW_MIN) {
         return;
     }
     // Without memory for the timer, idle connections keep their credit.
@@ -359,8 +347,7 @@ static void receive_frame_data(struct connection *c, const uint8_t *data, size_t
 
 static bool handle_frame(struct connection *c, unsigned type, uint32_t value) {
     struct nl_mux *m = c->mux;
-    if (type == DATA && !c->end_received &&
-        (m->role == NL_MUX_SINGLE || value <= c->window - c->written - c->unwritten.len)) {
+    if (type == DATA && !c->end_received && value <= c->window - c->written - c->unwritten.len) {
         m->left = value;
         c->end_received = value == 0;
     } else if (type == CREDIT && value <= WINDOW_MAX - c->credit) {
@@ -384,13 +371,12 @@ static bool handle_frame(struct connection *c, unsigned type, uint32_t value) {
 }
 
 static bool handle_frame_header(struct nl_mux *m) {
-    unsigned type = m->role == NL_MUX_SINGLE ? DATA : (unsigned)(m->header >> 48);
+    unsigned type = (unsigned)(m->header >> 48);
     uint32_t value = (uint32_t)m->header;
     m->id = (uint16_t)(m->header >> 32);
     m->header = m->header_len = 0;
     if (type == READY && m->capacity == 0) {
         m->capacity = MIN(value, NL_MUX_CONNECTIONS_MAX);
-        m->peer_takes_returns = (m->id & TAKES_RETURNS) != 0;
         return value > 0;
     }
     if (m->id >= m->capacity) {
@@ -398,7 +384,6 @@ static bool handle_frame_header(struct nl_mux *m) {
     }
     struct connection *c = m->connections[m->id];
     if (c == NULL && type == OPEN && m->role == NL_MUX_AGENT && new_connection(m, m->id)) {
-        m->peer_takes_returns = (value & TAKES_RETURNS) != 0;
         m->events->on_open(m->user, m->id);
         return true;
     }
@@ -406,7 +391,6 @@ static bool handle_frame_header(struct nl_mux *m) {
 }
 
 bool nl_mux_receive(struct nl_mux *m, const uint8_t *data, size_t len) {
-    size_t header_size = m->role == NL_MUX_SINGLE ? NL_FORWARD_HEADER : HEADER;
     for (size_t at = 0; at < len;) {
         size_t n = MIN(m->left, len - at);
         if (n > 0) {
@@ -416,7 +400,7 @@ bool nl_mux_receive(struct nl_mux *m, const uint8_t *data, size_t len) {
             continue;
         }
         m->header = m->header << 8 | data[at++];
-        if (++m->header_len == header_size && !handle_frame_header(m)) {
+        if (++m->header_len == HEADER && !handle_frame_header(m)) {
             return false;
         }
     }
@@ -445,7 +429,6 @@ struct nl_mux *nl_mux_new(uv_loop_t *loop, enum nl_mux_role role,
     m->role = role;
     m->events = events;
     m->user = user;
-    m->capacity = role == NL_MUX_SINGLE;
     if (role == NL_MUX_AGENT) {
         m->capacity = nl_mux_raise_file_limit();
         put_frame(m, READY, TAKES_RETURNS, m->capacity);
@@ -482,8 +465,4 @@ size_t nl_mux_count(const struct nl_mux *m) {
 
 size_t nl_mux_capacity(const struct nl_mux *m) {
     return m->capacity;
-}
-
-bool nl_mux_is_full(const struct nl_mux *m) {
-    return m->role == NL_MUX_SINGLE && m->count > 0 && m->connections[0]->unwritten.len > 0;
 }

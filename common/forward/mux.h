@@ -17,16 +17,14 @@ enum {
 enum nl_mux_role {
     NL_MUX_AGENT,
     NL_MUX_CLIENT,
-    NL_MUX_SINGLE,  // the client of a task that carries one connection (NL_FORWARD_BUILTIN)
 };
 
 struct nl_mux_events {
-    // Sends bytes to the other end. With NL_MUX_SINGLE, a length of 0 ends the task's input.
+    // Sends bytes to the other end.
     void (*send)(void *user, const uint8_t *data, size_t len);
     // Called on the agent, which must connect to the target and then call nl_mux_connected.
     void (*on_open)(void *user, uint16_t id);
-    // Called on the client if the agent could not connect. With NL_MUX_SINGLE, it means that the
-    // local socket failed, and `error` is 0.
+    // Called on the client if the agent could not connect.
     void (*on_failed)(void *user, int error);
 };
 
@@ -58,8 +56,5 @@ void nl_mux_connected(struct nl_mux *mux, uint16_t id, int fd, int error);
 
 size_t nl_mux_count(const struct nl_mux *mux);
 size_t nl_mux_capacity(const struct nl_mux *mux);  // 0 until the agent is ready
-// For NL_MUX_SINGLE, which has no flow control of its own: the caller must pause the task's output
-// while this returns true.
-bool nl_mux_is_full(const struct nl_mux *mux);
 
 #endif

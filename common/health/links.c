@@ -31,11 +31,6 @@ static bool is_long(uint64_t silent_ms, const struct nl_node_view *a,
 
 static bool is_raft_broken(const struct nl_overview *o, const struct nl_node_view *from,
                            const struct nl_node_view *to) {
-    // A node of an earlier version reports only the silence on both ports together.
-    const Member *sender = nl_status_member(to->reply, from->id);
-    if (sender != NULL && is_long(sender->last_seen_ms, from, to)) {
-        return true;
-    }
     // If the receiver was not asked, use what it last told the node that was.
     const Member *receiver = nl_status_member(to->reply != NULL ? to->reply : o->view, to->id);
     for (size_t i = 0; receiver != NULL && i < receiver->n_unheard; i++) {

@@ -688,18 +688,13 @@ static void note_failing_settings(struct nl_overview *o, uint32_t total) {
 }
 
 static void note_config_errors(struct nl_overview *o, const Nodelink__V1__FleetStatus *fleet) {
-    static const char NEXT[] = "nodelink agent show HOST gives the cause";
     char *ids[CONFIG_NAMED_MAX];
+    uint32_t total = fleet->agents_config_error;
     uint32_t others = fleet->agents_settings_failing + fleet->agents_restart_needed;
-    if (others == 0 || others > fleet->agents_config_error) {  // as from a released node
-        note_hosts(o, "rejected their configuration file", fleet->agents_config_error,
-                   o->view->config_error_agents, o->view->n_config_error_agents, NEXT);
-        return;
-    }
     note_failing_settings(o, fleet->agents_settings_failing);
     size_t n = find_config_errors(o, NL_CONFIG_REJECTED, ids);
-    note_hosts(o, "rejected their configuration file", fleet->agents_config_error - others, ids, n,
-               NEXT);
+    note_hosts(o, "rejected their configuration file", others < total ? total - others : 0, ids, n,
+               "nodelink agent show HOST gives the cause");
     n = find_config_errors(o, NL_CONFIG_AWAITS_RESTART, ids);
     note_hosts(o, "need a restart of the agent to apply a setting", fleet->agents_restart_needed,
                ids, n, "systemctl restart nodelink-agent on each host");
@@ -763,6 +758,9 @@ static void note_fleet(struct nl_overview *o) {
     note_hosts(o, "are low on disk space", fleet->agents_disk_low, o->view->disk_low_agents,
                o->view->n_disk_low_agents, "free space with nodelink shell HOST");
     note_config_errors(o, fleet);
+    note_hosts(o, "have an outdated agent, which runs only plain commands", fleet->agents_outdated,
+               o->view->outdated_agents, o->view->n_outdated_agents,
+               "nodelink agent upgrade FILE '.version<0.5'");
     if (fleet->schedules_failing > 0) {
         nl_overview_note(o, "Schedules that are failing or late: %u. Next: nodelink schedule list",
                          fleet->schedules_failing);

@@ -11,7 +11,8 @@ enum nl_quorum_read {
     NL_READ_CONFIRMED,
     NL_READ_NO_QUORUM,  // a node has reported that
     NL_READ_NO_ANSWER,
-    NL_READ_REJECTED,  // for example by a rate limit, which proves nothing about the cluster
+    NL_READ_UPGRADING,  // refused after the leader was confirmed, because a node is too old
+    NL_READ_REJECTED,   // for example by a rate limit, which proves nothing about the cluster
 };
 
 // Classifies a read that failed. `is_transient`: its status code is UNAVAILABLE, DEADLINE_EXCEEDED

@@ -68,6 +68,7 @@ LATE(const union MHD_DaemonInfo *, MHD_get_daemon_info,
      (daemon_t * d, enum MHD_DaemonInfoType type, ...), (d, type), NULL)
 LATE(const union MHD_ConnectionInfo *, MHD_get_connection_info,
      (connection_t * c, enum MHD_ConnectionInfoType type, ...), (c, type), NULL)
+LATE(size_t, MHD_http_unescape, (char *text), (text), 0)
 LATE_VOID(MHD_suspend_connection, (connection_t * c), (c))
 LATE_VOID(MHD_resume_connection, (connection_t * c), (c))
 LATE(int, MHD_get_connection_values,

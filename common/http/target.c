@@ -5,28 +5,18 @@
 #include <string.h>
 #include <strings.h>
 
-#include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/http/internal.h"
 
+// The library keeps a malformed escape. Each of the others shortens the text by two bytes.
 bool nl_http_decode(char *text) {
-    char *to = text;
-    for (const char *from = text; *from != '\0'; from++) {
-        if (*from != '%') {
-            *to++ = *from;
-            continue;
-        }
-        int high = nl_hex_digit(from[1]);
-        int low = high >= 0 ? nl_hex_digit(from[2]) : -1;
-        if (low < 0 || (high == 0 && low == 0)) {
-            return false;
-        }
-        *to++ = (char)(unsigned char)(high * 16 + low);
-        from += 2;
+    size_t len = strlen(text), escapes = 0;
+    for (const char *at = text; (at = strchr(at, '%')) != nullptr; at++) {
+        escapes++;
     }
-    *to = '\0';
-    return nl_text_utf8_ok(text, (size_t)(to - text));
+    size_t decoded = MHD_http_unescape(text);
+    return decoded + 2 * escapes == len && nl_text_utf8_ok(text, decoded);
 }
 
 static bool is_param(const char *segment, size_t len) {

@@ -214,6 +214,8 @@ const struct nl_field nl_agent_fields[] = {
      .schema = NL_SCHEMA_PREVIOUS_MACHINE, .label = "previous",
      .print = nl_agent_previous_machine_print},
     {"version", NL_FIELD_TEXT, AT(version), .label = "version"},
+    {"outdated", NL_FIELD_BOOL, AT(outdated), .label = "outdated",
+     .if_true = "it runs only plain commands; run nodelink agent upgrade"},
     {"supervisor_version", NL_FIELD_TEXT, IN_FACTS(supervisor_version), .label = "supervisor"},
     {"restart_pending", NL_FIELD_BOOL, IN_FACTS(restart_pending), .label = "restart",
      .if_true = "pending; the supervisor is replaced when no task runs"},

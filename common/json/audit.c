@@ -91,9 +91,7 @@ void nl_audit_merge_add(struct nl_audit_merge *m, const Nodelink__V1__ReadAuditR
     m->lines = m->lines != NULL ? m->lines : json_array();
     m->places = m->places != NULL ? m->places : json_object();
     m->truncated = m->truncated || reply->truncated;
-    if (reply->all_nodes || reply->n_gaps > 0) {
-        intersect_gaps(m, reply);
-    }
+    intersect_gaps(m, reply);
     for (size_t at = 0, len; at < reply->lines.len; at += len + 1) {
         const char *text = (const char *)reply->lines.data + at;
         const char *newline = memchr(text, '\n', reply->lines.len - at);
@@ -107,9 +105,7 @@ void nl_audit_merge_add(struct nl_audit_merge *m, const Nodelink__V1__ReadAuditR
             m->cut = nl_audit_key_compare(&key, &m->cut) > 0 ? key : m->cut;
         }
         is_oldest = false;
-        if (m->wants == NULL || m->wants(m->user, line)) {
-            add_line(m, line);
-        }
+        add_line(m, line);
         json_decref(line);
     }
 }

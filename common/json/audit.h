@@ -23,10 +23,7 @@ struct nl_audit_merged_gap {
 
 // Start with all members zero.
 struct nl_audit_merge {
-    // Optional. Leaves out the lines for which it returns false.
-    bool (*wants)(const void *user, const json_t *line);
-    const void *user;
-    size_t copies;  // the number of replies from nodes that store the lines of all nodes
+    size_t copies;                                              // the number of replies
     struct nl_audit_merged_gap gaps[NL_AUDIT_MERGED_GAPS_MAX];  // missing from all of those replies
     size_t n_gaps;
     bool truncated;  // older lines match too

@@ -16,7 +16,7 @@ int nl_report_add_secret(Nodelink__V1__EditReport *report, const char *field);
 int nl_report_compare(Nodelink__V1__EditReport *report, json_t *before, json_t *after);
 
 // Adds `result`, `changes`, `notes` and any `warnings` to `object`, and returns it. Adds nothing if
-// `report` is NULL, because older nodes send no report.
+// `report` is NULL.
 json_t *nl_json_report(json_t *object, const Nodelink__V1__EditReport *report);
 
 #endif

@@ -100,8 +100,7 @@ const ProtobufCMessage *nl_change_request(const Nodelink__V1__ConfigChange *chan
 // Sets the dry-run and revision options of a request that sets an object. The request must own its
 // parts. `if_revision` may be NULL. May return NL_ENOMEM.
 int nl_request_set_options(const ProtobufCMessage *request, bool dry_run, const char *if_revision);
-// Returns the edit report in the reply to a request that sets an object. Older nodes send none, and
-// the result is then NULL.
+// Returns the edit report in the reply to a request that sets an object. NULL: it has none.
 const Nodelink__V1__EditReport *nl_reply_report(const ProtobufCMessage *reply);
 void nl_change_free(Nodelink__V1__ConfigChange *change);  // wipes its secrets; NULL is allowed
 

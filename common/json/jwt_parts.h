@@ -4,13 +4,9 @@
 
 #include <jansson.h>
 #include <stddef.h>
-#include <stdint.h>
 
 enum { NL_JWT_TOKEN_MAX = 15000 };  // a token must fit into 16 KiB of request headers
 
-// Decodes base64url and returns the length, or SIZE_MAX if the text is invalid or too long.
-// Padding, spaces and nonzero trailing bits are rejected, so that each value has one encoding.
-size_t nl_base64url_decode(const char *text, size_t len, uint8_t *out, size_t size);
 // These two return a JSON object, which the caller owns, or NULL if the text is malformed.
 json_t *nl_jwt_decode_part(const char *text, size_t len);
 json_t *nl_jwt_unverified_claims(const char *token);

@@ -19,8 +19,6 @@ typedef struct nl_plan_field Field;
 
 #define COUNT "a number of agents, or \"1%\" to \"100%\""
 
-enum { AGENTS_MAX = 50000, BATCHES_MAX = 1000 };
-
 static bool is_spec_field(const Field *field) {
     return nl_plan_member(field)->descriptor == &nodelink__v1__task_spec__descriptor;
 }
@@ -40,27 +38,38 @@ static bool is_list_field(const Field *field) {
 
 // ---- from JSON ---------------------------------------------------------------
 
+bool nl_json_plan_parse_count(const char *text, size_t len, uint32_t *ret) {
+    char digits[16] = "";
+    uint64_t value;
+    bool percent = len > 0 && text[len - 1] == '%';
+    len -= percent;
+    if (len == 0 || len >= sizeof digits) {
+        return false;
+    }
+    memcpy(digits, text, len);
+    if (nl_parse_u64(digits, &value) != NL_OK || value == 0 ||
+        value > (percent ? 100 : NL_RUN_PERCENT - 1)) {
+        return false;
+    }
+    *ret = (uint32_t)value | (percent ? NL_RUN_PERCENT : 0);
+    return true;
+}
+
 // Parses a number of agents, written as 7, "7" or "10%".
 static bool parse_agent_count(const json_t *value, uint32_t *ret) {
     const char *text = json_string_value(value);
-    size_t len = text != NULL ? strlen(text) : 0;
-    char digits[16] = "";
-    uint64_t number = json_is_integer(value) && json_integer_value(value) > 0
-                          ? (uint64_t)json_integer_value(value)
-                          : 0;
-    bool percent = len > 0 && text[len - 1] == '%';
-    len -= percent;
-    if (len > 0 && len < sizeof digits) {
-        snprintf(digits, sizeof digits, "%.*s", (int)len, text);
-        number = nl_parse_u64(digits, &number) == NL_OK ? number : 0;
+    if (text != nullptr) {
+        return nl_json_plan_parse_count(text, strlen(text), ret) &&
+               (*ret & ~NL_RUN_PERCENT) <= NL_PLAN_AGENTS_MAX;
     }
-    *ret = (uint32_t)number | (percent ? NL_RUN_PERCENT : 0);
-    return number > 0 && number <= (percent ? 100 : AGENTS_MAX);
+    json_int_t number = json_integer_value(value);
+    *ret = (uint32_t)number;
+    return number > 0 && number <= NL_PLAN_AGENTS_MAX;
 }
 
 static int parse_batches(Plan *plan, const json_t *value, char *error_text, size_t error_size) {
     size_t n = json_array_size(value);
-    if (!json_is_array(value) || n > BATCHES_MAX) {
+    if (!json_is_array(value) || n > NL_PLAN_BATCHES_MAX) {
         return nl_json_refuse(error_text, error_size, "batches: an array whose items are each %s",
                               COUNT);
     }
@@ -109,13 +118,11 @@ int nl_json_plan_take(Plan *plan, const char *key, json_t *value, char *error_te
 
 // ---- to JSON -----------------------------------------------------------------
 
-// Counts are capped at AGENTS_MAX. A run has no more agents than that, so a larger count has the
-// same effect.
-static json_t *agent_count_json(uint32_t count) {
+json_t *nl_json_plan_count(uint32_t count) {
     if ((count & NL_RUN_PERCENT) != 0) {
         return json_sprintf("%" PRIu32 "%%", count & ~NL_RUN_PERCENT);
     }
-    return json_integer(count < AGENTS_MAX ? count : AGENTS_MAX);
+    return json_integer(count < NL_PLAN_AGENTS_MAX ? count : NL_PLAN_AGENTS_MAX);
 }
 
 // For a spec that names a saved job, only the job reference is written, because the cluster fills
@@ -142,11 +149,11 @@ static json_t *plan_field_to_json(const Plan *plan, const Field *field) {
         return nl_json_value(&plan->base, nl_plan_member(field));
     }
     if (!is_list_field(field)) {
-        return agent_count_json(counts[0]);
+        return nl_json_plan_count(counts[0]);
     }
     json_t *list = json_array();
     for (size_t i = 0; i < n; i++) {
-        json_array_append_new(list, agent_count_json(counts[i]));
+        json_array_append_new(list, nl_json_plan_count(counts[i]));
     }
     return list;
 }

@@ -6,6 +6,12 @@
 #include <jansson.h>
 #include <nodelink/v1/command.pb-c.h>
 
+// Parses a batch size or a stop rule, such as "7" or "20%". A percentage gets NL_RUN_PERCENT.
+[[nodiscard]] bool nl_json_plan_parse_count(const char *text, size_t len, uint32_t *ret);
+// Converts such a count to JSON, capped at NL_PLAN_AGENTS_MAX. A run has no more agents than that,
+// so a larger count has the same effect.
+json_t *nl_json_plan_count(uint32_t count);
+
 // Sets one field of a plan that was created with nl_message_new. Returns NL_ENOMEM, or NL_EINVAL
 // with a message for an invalid value or unknown key. Values set before an error are kept.
 int nl_json_plan_take(Nodelink__V1__RunPlan *plan, const char *key, json_t *value, char *error_text,

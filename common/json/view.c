@@ -86,16 +86,17 @@ static json_t *ms_or_null(uint64_t ms) {
 
 json_t *nl_json_fleet(const Nodelink__V1__FleetStatus *f) {
     return json_pack(
-        "{s:{s:I, s:I, s:I, s:I, s:I}, s:{s:I, s:I, s:I, s:I, s:I, s:I}, s:{s:o, s:o, s:o}, "
+        "{s:{s:I, s:I, s:I, s:I, s:I, s:I}, s:{s:I, s:I, s:I, s:I, s:I, s:I}, s:{s:o, s:o, s:o}, "
         "s:{s:I, s:I, s:I}}",
         "agents", "total", (json_int_t)f->agents_total, "connected",
         (json_int_t)f->agents_connected, "disconnected", (json_int_t)f->agents_disconnected,
         "unreachable", (json_int_t)f->agents_unreachable, "lost", (json_int_t)f->agents_lost,
-        "tasks", "total", (json_int_t)f->tasks_total, "pending", (json_int_t)f->tasks_pending,
-        "dispatched", (json_int_t)f->tasks_dispatched, "running", (json_int_t)f->tasks_running,
-        "unknown", (json_int_t)f->tasks_unknown, "terminal", (json_int_t)f->tasks_terminal,
-        "history", "tasks_ms", ms_or_null(f->history_tasks_ms), "output_ms",
-        ms_or_null(f->history_output_ms), "oldest_ms", ms_or_null(f->history_oldest_ms),
-        "notifications", "targets_failing", (json_int_t)f->notify_targets_failing, "pending",
-        (json_int_t)f->notifications_pending, "failed", (json_int_t)f->notifications_failed);
+        "outdated", (json_int_t)f->agents_outdated, "tasks", "total", (json_int_t)f->tasks_total,
+        "pending", (json_int_t)f->tasks_pending, "dispatched", (json_int_t)f->tasks_dispatched,
+        "running", (json_int_t)f->tasks_running, "unknown", (json_int_t)f->tasks_unknown,
+        "terminal", (json_int_t)f->tasks_terminal, "history", "tasks_ms",
+        ms_or_null(f->history_tasks_ms), "output_ms", ms_or_null(f->history_output_ms), "oldest_ms",
+        ms_or_null(f->history_oldest_ms), "notifications", "targets_failing",
+        (json_int_t)f->notify_targets_failing, "pending", (json_int_t)f->notifications_pending,
+        "failed", (json_int_t)f->notifications_failed);
 }

@@ -41,7 +41,8 @@ json_t *nl_json_run(const Nodelink__V1__Run *run);
 json_t *nl_json_run_host(const Nodelink__V1__Run *run, size_t i);  // an element of `hosts`
 // The settings of a plan, with percentages converted to numbers of agents.
 json_t *nl_json_run_plan(const Nodelink__V1__RunPlan *plan);
-// `now_ms`: as the reply has it; 0 from a node of an earlier version, which reports no health.
+// `now_ms` is the time in the reply. It is 0 from a node that has just started; health is then
+// null.
 json_t *nl_json_schedule(const Nodelink__V1__ScheduleRecord *schedule, uint64_t now_ms);
 const char *nl_json_skip_reason(const Nodelink__V1__SkippedHost *host);
 // The phase of host `i` in the run, or the cause of its result; "": its mark says it all.

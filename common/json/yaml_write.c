@@ -1,45 +1,37 @@
-// This file does not use libyaml's emitter, which ignores types and would leave strings such as
-// `no` and `010` unquoted.
+// libyaml's emitter writes the document. This file chooses the styles, because the emitter ignores
+// types and would leave strings such as `no` and `010` unquoted.
 #include "common/json/yaml_write.h"
 
-#include <stdint.h>
-#include <stdio.h>
+#include <glib.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <yaml.h>
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
 
 #define LETTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
+// The emitter does not indent a list below its key, but it indents a mapping. So such a list is
+// wrapped in a mapping with this key, which is then deleted. protect_text() never returns it.
+#define LIST_KEY "list%"
 
-enum { INDENT = 2, ONE_LINE_BYTES_MAX = 60 };
+enum { ONE_LINE_BYTES_MAX = 60 };
 
 // ---- text --------------------------------------------------------------------
-
-// Decodes the character at *at and advances *at. No validation is needed, because jansson's strings
-// are valid UTF-8.
-static uint32_t next_character(const char **at) {
-    const uint8_t *bytes = (const uint8_t *)*at;
-    unsigned len = bytes[0] < 0x80 ? 1 : bytes[0] < 0xe0 ? 2 : bytes[0] < 0xf0 ? 3 : 4;
-    uint32_t c = len == 1 ? bytes[0] : bytes[0] & (0x7fu >> len);
-    for (unsigned i = 1; i < len; i++) {
-        c = c << 6 | (bytes[i] & 0x3fu);
-    }
-    *at += len;
-    return c;
-}
 
 // Returns true for control characters, the no-break space (which nl_textfile_clean replaces), line
 // separators, invisible characters, direction marks, the byte order mark, and characters that YAML
 // forbids.
-static bool needs_escape(uint32_t c) {
+static bool needs_escape(gunichar c) {
     return c < 0x20 || (c >= 0x7f && c <= 0xa0) || c == 0x61c || (c >= 0x200b && c <= 0x200f) ||
            (c >= 0x2028 && c <= 0x202e) || (c >= 0x2060 && c <= 0x2069) || c == 0xfeff ||
            c == 0xfffe || c == 0xffff;
 }
 
 static bool has_escapes(const char *text, const char *allowed) {
-    while (*text != '\0') {
-        bool is_allowed = strchr(allowed, *text) != NULL;
-        if (needs_escape(next_character(&text)) && !is_allowed) {
+    for (; *text != '\0'; text = g_utf8_next_char(text)) {
+        if (needs_escape(g_utf8_get_char(text)) && strchr(allowed, *text) == NULL) {
             return true;
         }
     }
@@ -61,32 +53,6 @@ static bool needs_no_quotes(const char *text) {
            text[len - 1] != ' ';
 }
 
-static void write_quoted(FILE *out, const char *text) {
-    bool single = !has_escapes(text, "");
-    fputc(single ? '\'' : '"', out);
-    while (*text != '\0') {
-        const char *start = text;
-        uint32_t c = next_character(&text);
-        if (c == '\n' || c == '\t') {
-            fputs(c == '\n' ? "\\n" : "\\t", out);
-        } else if (needs_escape(c)) {
-            fprintf(out, "\\u%04x", (unsigned)c);
-        } else {
-            fputs(single ? (c == '\'' ? "'" : "") : (c == '"' || c == '\\' ? "\\" : ""), out);
-            fwrite(start, 1, (size_t)(text - start), out);
-        }
-    }
-    fputc(single ? '\'' : '"', out);
-}
-
-static void write_text(FILE *out, const char *text) {
-    if (needs_no_quotes(text)) {
-        fputs(text, out);
-    } else {
-        write_quoted(out, text);
-    }
-}
-
 // Returns true if the text can be written as a YAML block scalar. Leading whitespace would need an
 // indentation indicator.
 static bool can_use_block_scalar(const char *text) {
@@ -95,26 +61,38 @@ static bool can_use_block_scalar(const char *text) {
            strchr(" \t\n", text[0]) == NULL && strcmp(text + len - 2, "\n\n") != 0;
 }
 
-static void write_block(FILE *out, const char *text, int indent) {
-    fputs(text[strlen(text) - 1] == '\n' ? "|\n" : "|-\n", out);
-    while (*text != '\0') {
-        int len = (int)strcspn(text, "\n");
-        fprintf(out, "%*s%.*s\n", len > 0 ? indent : 0, "", len, text);
-        text += len + (text[len] == '\n');
+static yaml_scalar_style_t choose_style(const char *text, bool in_block) {
+    if (in_block && can_use_block_scalar(text)) {
+        return YAML_LITERAL_SCALAR_STYLE;
     }
+    if (needs_no_quotes(text)) {
+        return YAML_PLAIN_SCALAR_STYLE;
+    }
+    return has_escapes(text, "") ? YAML_DOUBLE_QUOTED_SCALAR_STYLE
+                                 : YAML_SINGLE_QUOTED_SCALAR_STYLE;
+}
+
+// The emitter escapes all non-ASCII characters, and turns a script with a tab or a trailing space
+// into one quoted line. Characters that must stay readable pass through it percent-encoded.
+static char *protect_text(const char *text, bool is_block) {
+    GString *out = g_string_new(nullptr);
+    while (*text != '\0') {
+        gunichar c = g_utf8_get_char(text);
+        bool protect =
+            c == '%' || (c > 0x7f && !needs_escape(c)) || (is_block && c != '\n' && c <= ' ');
+        for (const char *end = g_utf8_next_char(text); text < end; text++) {
+            g_string_append_printf(out, protect ? "%%%02X" : "%c", (unsigned char)*text);
+        }
+    }
+    return g_string_free(out, false);
 }
 
 void nl_yaml_write_comment(FILE *out, const char *text, int indent) {
     while (*text != '\0') {
         fprintf(out, "%*s%s", indent, "", *text == '#' ? "" : "# ");
-        while (*text != '\0' && *text != '\n') {
-            const char *start = text;
-            uint32_t c = next_character(&text);
-            if (needs_escape(c) && c != '\t') {
-                fputc('?', out);
-            } else {
-                fwrite(start, 1, (size_t)(text - start), out);
-            }
+        for (; *text != '\0' && *text != '\n'; text = g_utf8_next_char(text)) {
+            bool hide = needs_escape(g_utf8_get_char(text)) && *text != '\t';
+            fwrite(hide ? "?" : text, 1, hide ? 1 : (size_t)(g_utf8_next_char(text) - text), out);
         }
         fputc('\n', out);
         text += *text == '\n';
@@ -123,81 +101,107 @@ void nl_yaml_write_comment(FILE *out, const char *text, int indent) {
 
 // ---- values ------------------------------------------------------------------
 
-static bool fits_on_one_line(const json_t *value) {
+#define EMIT(emitter, kind, ...)                                          \
+    (yaml_##kind##_event_initialize(&event __VA_OPT__(, ) __VA_ARGS__) && \
+     yaml_emitter_emit(emitter, &event))
+
+static bool fits_on_one_line(const json_t *list) {
     size_t bytes = 0;
-    for (size_t i = 0; i < json_array_size(value); i++) {
-        const json_t *item = json_array_get(value, i);
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        const json_t *item = json_array_get(list, i);
         if (json_is_object(item) || json_is_array(item)) {
             return false;
         }
         bytes += json_string_length(item) + strlen(", ");
     }
-    return json_object_size(value) == 0 && bytes <= ONE_LINE_BYTES_MAX;
+    return bytes <= ONE_LINE_BYTES_MAX;
 }
 
-static void write_inline(FILE *out, const json_t *value) {
-    if (json_is_string(value)) {
-        write_text(out, json_string_value(value));
-    } else if (json_is_array(value)) {
-        fputc('[', out);
-        for (size_t i = 0; i < json_array_size(value); i++) {
-            fputs(i > 0 ? ", " : "", out);
-            write_inline(out, json_array_get(value, i));
-        }
-        fputc(']', out);
-    } else {
-        json_dumpf(value, out, JSON_ENCODE_ANY);
+static bool emit_scalar(yaml_emitter_t *out, const char *text, yaml_scalar_style_t style) {
+    yaml_event_t event;
+    return text != nullptr &&
+           EMIT(out, scalar, nullptr, nullptr, (const yaml_char_t *)text, -1, 1, 1, style);
+}
+
+static bool emit_text(yaml_emitter_t *out, const char *text, bool in_block) {
+    yaml_scalar_style_t style = choose_style(text, in_block);
+    g_autofree char *protected = protect_text(text, style == YAML_LITERAL_SCALAR_STYLE);
+    return emit_scalar(out, protected, style);
+}
+
+static bool emit_value(yaml_emitter_t *out, json_t *value, bool in_block);
+
+static bool emit_list(yaml_emitter_t *out, json_t *list) {
+    yaml_event_t event;
+    bool is_block = !fits_on_one_line(list);
+    bool ok = EMIT(out, sequence_start, nullptr, nullptr, 1,
+                   is_block ? YAML_BLOCK_SEQUENCE_STYLE : YAML_FLOW_SEQUENCE_STYLE);
+    for (size_t i = 0; ok && i < json_array_size(list); i++) {
+        ok = emit_value(out, json_array_get(list, i), is_block);
     }
+    return ok && EMIT(out, sequence_end);
 }
 
-static void write_entries(FILE *out, json_t *object, int indent, bool line_started);
-
-// Writes the value that follows "KEY:" or "-". `indent` is the indentation of the value's own
-// lines.
-static void write_value(FILE *out, json_t *value, int indent, bool is_item) {
-    if (json_is_string(value) && can_use_block_scalar(json_string_value(value))) {
-        fputc(' ', out);
-        write_block(out, json_string_value(value), indent);
-    } else if (fits_on_one_line(value)) {
-        fputc(' ', out);
-        write_inline(out, value);
-        fputc('\n', out);
-    } else if (json_is_object(value)) {
-        fputc(is_item ? ' ' : '\n', out);
-        write_entries(out, value, indent, is_item);
-    } else {
-        fputc('\n', out);
-        for (size_t i = 0; i < json_array_size(value); i++) {
-            fprintf(out, "%*s-", indent, "");
-            write_value(out, json_array_get(value, i), indent + INDENT, true);
-        }
-    }
-}
-
-static void write_entries(FILE *out, json_t *object, int indent, bool line_started) {
+static bool emit_object(yaml_emitter_t *out, json_t *object) {
+    yaml_event_t event;
     const char *key;
     json_t *value;
+    bool ok = EMIT(out, mapping_start, nullptr, nullptr, 1, YAML_BLOCK_MAPPING_STYLE);
     json_object_foreach(object, key, value) {
-        fprintf(out, "%*s", line_started ? 0 : indent, "");
-        line_started = false;
-        write_text(out, key);
-        fputc(':', out);
-        write_value(out, value, indent + INDENT, false);
+        ok = ok && emit_text(out, key, false);
+        if (fits_on_one_line(value)) {
+            ok = ok && emit_value(out, value, true);
+            continue;
+        }
+        ok = ok && EMIT(out, mapping_start, nullptr, nullptr, 1, YAML_BLOCK_MAPPING_STYLE) &&
+             emit_scalar(out, LIST_KEY, YAML_PLAIN_SCALAR_STYLE) && emit_list(out, value) &&
+             EMIT(out, mapping_end);
     }
+    return ok && EMIT(out, mapping_end);
+}
+
+static bool emit_value(yaml_emitter_t *out, json_t *value, bool in_block) {
+    if (json_is_string(value)) {
+        return emit_text(out, json_string_value(value), in_block);
+    }
+    if (json_is_array(value)) {
+        return emit_list(out, value);
+    }
+    if (json_is_object(value)) {
+        return emit_object(out, value);
+    }
+    g_autofree char *text = json_dumps(value, JSON_ENCODE_ANY);
+    return emit_scalar(out, text, YAML_PLAIN_SCALAR_STYLE);
+}
+
+static int append_output(void *buf, unsigned char *data, size_t len) {
+    return nl_buf_append(buf, data, len) == NL_OK;
 }
 
 char *nl_yaml_write(json_t *object) {
-    char *text = NULL;
-    size_t len = 0;
-    FILE *out = open_memstream(&text, &len);
-    if (out == NULL) {
-        return NULL;
+    yaml_emitter_t out;
+    yaml_event_t event;
+    struct nl_buf buf = {};
+    if (json_object_size(object) == 0) {
+        return strdup("");
     }
-    write_entries(out, object, 0, false);
-    bool failed = ferror(out) != 0;
-    if (fclose(out) != 0 || failed) {
-        free(text);
-        return NULL;
+    if (!yaml_emitter_initialize(&out)) {
+        return nullptr;
     }
-    return text;
+    yaml_emitter_set_output(&out, append_output, &buf);
+    yaml_emitter_set_width(&out, -1);
+    bool ok = EMIT(&out, stream_start, YAML_UTF8_ENCODING) &&
+              EMIT(&out, document_start, nullptr, nullptr, nullptr, 1) &&
+              emit_object(&out, object) && EMIT(&out, document_end, 1);
+    yaml_emitter_delete(&out);
+    g_autofree char *text = nl_buf_take_text(&buf, ok ? NL_OK : NL_ENOMEM);
+    if (text == nullptr) {
+        return nullptr;
+    }
+    g_auto(GStrv) parts = g_strsplit(text, LIST_KEY ":", -1);
+    for (char **part = parts; part[1] != nullptr; part++) {
+        g_strchomp(*part);
+    }
+    g_autofree char *joined = g_strjoinv("", parts);
+    return g_uri_unescape_string(joined, nullptr);
 }

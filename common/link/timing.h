@@ -13,7 +13,7 @@ enum {
 
 // Reconnecting before the cluster fails the agent's tasks: grace.c.
 enum {
-    NL_LINK_GRACE_MS_DEFAULT = 60000,  // of a node that does not report its setting
+    NL_LINK_GRACE_MS_DEFAULT = 60000,  // until a node has reported its setting
     // A node that is cut off from the leader keeps sending heartbeats for a few seconds after the
     // cluster's timer has started.
     NL_LINK_GRACE_BEFORE_MS = 10000,

@@ -29,14 +29,6 @@ void nl_histogram_add(struct nl_histogram *h, uint64_t value) {
     h->max = value > h->max ? value : h->max;
 }
 
-void nl_histogram_merge(struct nl_histogram *to, const struct nl_histogram *from) {
-    for (unsigned i = 0; i < NL_HISTOGRAM_BUCKETS; i++) {
-        to->buckets[i] += from->buckets[i];
-    }
-    to->count += from->count;
-    to->max = from->max > to->max ? from->max : to->max;
-}
-
 // The rank of a percentile, from 1: the smallest whole number not below count * percent / 100.
 static uint64_t rank_of(uint64_t count, double percent) {
     double exact = (double)count * percent / 100.0;

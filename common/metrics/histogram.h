@@ -16,7 +16,6 @@ struct nl_histogram {
 };
 
 void nl_histogram_add(struct nl_histogram *h, uint64_t value);
-void nl_histogram_merge(struct nl_histogram *to, const struct nl_histogram *from);
 // Upper bound of the bucket the percentile (0..100) falls in, at most the maximum; 0 without
 // values.
 uint64_t nl_histogram_percentile(const struct nl_histogram *h, double percent);

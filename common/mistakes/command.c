@@ -50,7 +50,7 @@ static void check_bash_syntax(const struct nl_command_check *check, const char *
 static void check_shell_variable(const struct nl_command_check *check, const char *assignment) {
     if (check->form.kind == NL_COMMAND_LINE && has_default_shell(check) &&
         strncmp(assignment, "SHELL=", strlen("SHELL=")) == 0 &&
-        nl_shell_name_in(nl_shell_base_name(assignment + strlen("SHELL=")), "bash zsh ksh")) {
+        nl_shell_name_in(basename(assignment + strlen("SHELL=")), "bash zsh ksh")) {
         nl_command_report(check, NL_RULE_BASH_SYNTAX, NL_MISTAKE_MINOR, USE_SHELL_FLAG,
                           "the variable SHELL does not select the shell as it does in a crontab, "
                           "so the command runs in /bin/sh");
@@ -212,9 +212,9 @@ static void check_interpreter_line(const struct nl_command_check *check) {
         return;
     }
     at += 2;
-    const char *program = nl_shell_base_name(next_word(&at, word));
+    const char *program = basename(next_word(&at, word));
     if (strcmp(program, "env") == 0) {
-        program = nl_shell_base_name(next_word(&at, word));
+        program = basename(next_word(&at, word));
     }
     if (strcmp(program, check->form.interpreter) == 0 && next_word(&at, word)[0] == '\0') {
         return;

@@ -268,7 +268,7 @@ static void check_expansions(const struct nl_command_check *check, const struct 
             check_variable(check, word, path || is_echo);
         }
         // The remaining words belong to another program, as in `docker exec NAME sh -c TEXT`.
-        const char *name = nl_shell_base_name(word);
+        const char *name = basename(word);
         if (!path && (nl_shell_is_shell(name) || nl_command_takes_text(name))) {
             return;
         }
@@ -326,7 +326,7 @@ void nl_command_check_no_shell(const struct nl_command_check *check) {
                                 form->n_argv - program.index};
     // `sudo -i` and `sudo -s` start a shell, which has builtins and expands variables.
     const struct nl_shell_program wrappers = {.args = command.words, .n_args = program.index};
-    bool has_shell = strcmp(nl_shell_base_name(form->argv[0]), "sudo") == 0 &&
+    bool has_shell = strcmp(basename(form->argv[0]), "sudo") == 0 &&
                      nl_shell_has_argument(&wrappers, "-i -s -iu --login --shell");
     check_program(check, form->argv[0]);
     if (program.index > 0 && !has_shell) {

@@ -23,8 +23,8 @@ static const char *find_interpreter(const struct nl_command_form *form) {
     if (form->n_argv == 0) {
         return "";
     }
-    const char *name = nl_shell_base_name(form->argv[0]);
-    return strcmp(name, "env") == 0 && form->n_argv > 1 ? nl_shell_base_name(form->argv[1]) : name;
+    const char *name = basename(form->argv[0]);
+    return strcmp(name, "env") == 0 && form->n_argv > 1 ? basename(form->argv[1]) : name;
 }
 
 struct nl_command_form nl_command_form_of(const Nodelink__V1__TaskSpec *spec) {
@@ -38,7 +38,7 @@ struct nl_command_form nl_command_form_of(const Nodelink__V1__TaskSpec *spec) {
     if (spec->n_argv == 0) {
         form.kind = NL_COMMAND_LINE;
         form.text = spec->cmd;
-        form.interpreter = spec->shell[0] != '\0' ? nl_shell_base_name(spec->shell) : "sh";
+        form.interpreter = spec->shell[0] != '\0' ? basename(spec->shell) : "sh";
         return form;
     }
     form.text = nl_spec_script_argument(spec);

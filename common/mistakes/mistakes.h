@@ -43,7 +43,7 @@ enum nl_mistake_rule {
     NL_RULE_LABEL_LIST,
     NL_RULE_LINE_ENDINGS,
     NL_RULE_UNKNOWN_VARIABLE,
-    NL_RULE_OUTDATED_RETRY,
+    NL_RULE_OUTDATED_RETRY,  // never reported, but --no-warn accepts the name
     NL_RULE_UNKNOWN_EXCLUSION,
     NL_RULE_REPEATED_FLAG,
     NL_RULE_IGNORED_INTERPRETER,
@@ -66,7 +66,7 @@ static_assert(NL_RULE_COUNT < 64, "a set of rules has a bit for each");
      NL_RULE_BIT(NL_RULE_SINGLE_BATCH))
 
 // The rules about one change or one call of the client. --no-warn does not store them in a
-// definition, where they would stay off for later changes, and where an older node refuses them.
+// definition, where they would stay off for later changes.
 #define NL_RULES_NOT_STORED                                                        \
     (NL_RULE_BIT(NL_RULE_LOST_SECRETS) | NL_RULE_BIT(NL_RULE_MISSING_SECRETS) |    \
      NL_RULE_BIT(NL_RULE_LOST_LIMIT) | NL_RULE_BIT(NL_RULE_BROKEN_DEPENDENT) |     \

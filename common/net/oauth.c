@@ -1,6 +1,5 @@
 #include "common/net/oauth.h"
 
-#include <openssl/evp.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -9,13 +8,9 @@
 #include "common/net/url.h"
 
 static void encode_base64url(const uint8_t bytes[NL_SHA256_LEN], char ret[NL_OIDC_RANDOM_SIZE]) {
-    unsigned char padded[NL_OIDC_RANDOM_SIZE + 1];
-    EVP_EncodeBlock(padded, bytes, NL_SHA256_LEN);
-    memcpy(ret, padded, NL_OIDC_RANDOM_SIZE - 1);
-    ret[NL_OIDC_RANDOM_SIZE - 1] = '\0';
-    for (char *c = ret; (c = strpbrk(c, "+/")) != NULL; c++) {
-        *c = *c == '+' ? '-' : '_';
-    }
+    char padded[NL_BASE64_SIZE(NL_SHA256_LEN)];
+    nl_base64url_encode(bytes, NL_SHA256_LEN, padded);
+    snprintf(ret, NL_OIDC_RANDOM_SIZE, "%.*s", NL_OIDC_RANDOM_SIZE - 1, padded);
 }
 
 void nl_oidc_random(char ret[NL_OIDC_RANDOM_SIZE]) {

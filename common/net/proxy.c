@@ -1,7 +1,6 @@
 #include "common/net/proxy.h"
 
 #include <errno.h>
-#include <openssl/evp.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/base/clock.h"
+#include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/safe_text.h"
@@ -67,13 +67,14 @@ static const char *make_auth_header(const struct nl_proxy *proxy, char ret[NL_PR
         return nl_strerror(NL_ENOMEM);
     }
     if (rv != NL_OK) {
-        return nl_fs_secret_problem(proxy->password_file, rv);
+        return rv == NL_EINVAL ? "holds no secret or more than one line, or is not saved as UTF-8"
+                               : nl_fs_secret_problem(proxy->password_file, rv);
     }
     bool fits = strlen(password) <= NL_PROXY_PASSWORD_MAX;
     if (fits) {
         int len = snprintf(pair, sizeof pair, "%s:%s", proxy->user, password);
         memcpy(ret, HEADER, sizeof HEADER);
-        EVP_EncodeBlock((unsigned char *)ret + strlen(HEADER), (unsigned char *)pair, len);
+        nl_base64_encode(pair, (size_t)len, ret + strlen(HEADER));
     }
     explicit_bzero(pair, sizeof pair);
     explicit_bzero(password, strlen(password));

@@ -1,12 +1,12 @@
 #include "common/net/url.h"
 
 #include <arpa/inet.h>
+#include <glib.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
-#include "common/base/crypto.h"
 #include "common/base/err.h"
+#include "common/base/text.h"
 
 #define ALPHANUMERIC "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
 
@@ -19,38 +19,26 @@ static bool is_printable(const char *text) {
     return true;
 }
 
-// Returns the length of the host name or bracketed IPv6 address at `at`, or 0 if there is none.
-static size_t host_length(const char *at) {
-    if (*at != '[') {
-        return strspn(at, ALPHANUMERIC "._-");
-    }
-    size_t len = 1 + strspn(at + 1, "0123456789abcdefABCDEF:.");
-    return len > 1 && at[len] == ']' ? len + 1 : 0;
-}
-
+// GLib gets only the origin, because callers pass the path on as it is. It would also accept a user
+// name, escapes in the host and an empty port, which other parsers may read differently.
 bool nl_url_parse(const char *text, struct nl_url *ret) {
-    *ret = (struct nl_url){.https = strncmp(text, "https://", strlen("https://")) == 0};
-    if ((!ret->https && strncmp(text, "http://", strlen("http://")) != 0) || !is_printable(text)) {
+    *ret = (struct nl_url){.https = nl_text_starts_with(text, "https://")};
+    if ((!ret->https && !nl_text_starts_with(text, "http://")) || !is_printable(text)) {
         return false;
     }
-    const char *at = text + strlen(ret->https ? "https://" : "http://");
-    size_t len = host_length(at);
-    if (len == 0 || len >= sizeof ret->host) {
+    const char *authority = strstr(text, "//") + 2;
+    ret->path = authority + strspn(authority, ALPHANUMERIC "._-:[]");
+    g_autofree char *origin = g_strndup(text, (size_t)(ret->path - text));
+    g_autofree char *host = nullptr;
+    int port;
+    if (strchr("/?", *ret->path) == nullptr || ret->path[-1] == ':' ||
+        !g_uri_split_network(origin, G_URI_FLAGS_NONE, nullptr, &host, &port, nullptr) ||
+        *host == '\0' || strpbrk(host, "[]") != nullptr || port == 0) {
         return false;
     }
-    memcpy(ret->host, at, len);
-    at += len;
-    if (*at == ':') {
-        size_t digits = strspn(++at, "0123456789");
-        unsigned long port = digits > 0 && digits <= 5 ? strtoul(at, NULL, 10) : 0;
-        if (port == 0 || port > UINT16_MAX) {
-            return false;
-        }
-        ret->port = (uint16_t)port;
-        at += digits;
-    }
-    ret->path = at;
-    return *at == '\0' || *at == '/' || *at == '?';
+    ret->port = (uint16_t)MAX(port, 0);
+    int len = snprintf(ret->host, sizeof ret->host, *authority == '[' ? "[%s]" : "%s", host);
+    return (size_t)len < sizeof ret->host;
 }
 
 bool nl_url_is_loopback(const struct nl_url *url) {
@@ -65,33 +53,16 @@ bool nl_url_is_local_redirect(const char *text, struct nl_url *ret) {
 }
 
 int nl_form_add(struct nl_buf *form, const char *name, const char *value) {
-    int rv = nl_buf_printf(form, "%s%s=", form->len > 0 ? "&" : "", name);
-    for (; rv == NL_OK && *value != '\0'; value++) {
-        rv = strchr(ALPHANUMERIC "-._~", *value) != NULL
-                 ? nl_buf_append(form, value, 1)
-                 : nl_buf_printf(form, "%%%02X", (unsigned)(unsigned char)*value);
-    }
+    g_autofree char *escaped = g_uri_escape_string(value, nullptr, false);
+    int rv = nl_buf_printf(form, "%s%s=%s", form->len > 0 ? "&" : "", name, escaped);
     rv = rv == NL_OK ? nl_buf_append(form, "", 1) : rv;
     form->len -= rv == NL_OK ? 1 : 0;
     return rv;
 }
 
 static char *decode_form_value(const char *text, size_t len) {
-    char *value = calloc(1, len + 1), *to = value;
-    for (size_t i = 0; value != NULL && i < len; i++) {
-        uint8_t byte = (uint8_t)(text[i] == '+' ? ' ' : text[i]);
-        if (text[i] == '%') {
-            char hex[3] = "";
-            memcpy(hex, text + i + 1, len - i > 2 ? 2 : 0);
-            if (nl_hex_decode(hex, &byte, 1) != NL_OK || byte == 0) {
-                free(value);
-                return NULL;
-            }
-            i += 2;
-        }
-        *to++ = (char)byte;
-    }
-    return value;
+    g_autofree char *value = g_strndup(text, len);
+    return g_uri_unescape_string(g_strdelimit(value, "+", ' '), nullptr);
 }
 
 char *nl_form_get(const char *form, const char *name) {

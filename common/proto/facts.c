@@ -19,11 +19,6 @@ bool nl_facts_ok(const Nodelink__V1__HostFacts *facts) {
             protobuf_c_message_get_packed_size(&facts->base) <= PACKED_MAX);
 }
 
-bool nl_facts_have_status(const Nodelink__V1__HostFacts *facts) {
-    return facts != NULL && (facts->disk_low || facts->supervisor_version[0] != '\0' ||
-                             facts->restart_pending || facts->config_error[0] != '\0');
-}
-
 void nl_facts_clear_status(Nodelink__V1__HostFacts *facts) {
     facts->disk_low = facts->restart_pending = false;
     facts->supervisor_version = facts->config_error = (char *)protobuf_c_empty_string;

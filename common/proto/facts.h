@@ -28,9 +28,7 @@ enum nl_config_problem nl_facts_config_problem(const char *config_error);
 
 // Whether the facts are within their limits. NULL is allowed.
 bool nl_facts_ok(const Nodelink__V1__HostFacts *facts);
-// Returns whether the facts contain a field that the cluster stores only from feature version 16
-// on.
-bool nl_facts_have_status(const Nodelink__V1__HostFacts *facts);
+// Clears the fields that the cluster stores only from feature version 16 on.
 void nl_facts_clear_status(Nodelink__V1__HostFacts *facts);
 
 #endif

@@ -6,6 +6,4 @@
 // From the forwarding node, with its peer credential: the address of the client.
 #define NL_METADATA_FORWARDED_FOR "nodelink-forwarded-for"
 
-enum { NL_FORWARD_RULES = 17 };  // nodes forward calls from this feature version on
-
 #endif

@@ -14,7 +14,7 @@ static inline bool nl_gap_is_damage(const char *reason) {
 }
 
 // The reason of a gap starts with this text if the output is missing because of a secret in it.
-// Older nodes pass on only the text of an agent's reason, so it must not change.
+// Agents send only this text, so it must not change.
 #define NL_GAP_SECRET "the output may contain a secret, so "
 // The whole reason if the reader is not allowed to read that output. The gap has no length.
 #define NL_GAP_WITHHELD NL_GAP_SECRET "only the task's owner and administrators can read it"

@@ -13,7 +13,7 @@
 
 // ---- IDs -------------------------------------------------------------------
 
-// Earlier versions generate only lowercase IDs.
+// Undated IDs, which old data directories may still have, are all lowercase.
 static const char TIME_MARK = 'T';
 static const char DIGITS[] = "0123456789abcdefghijklmnopqrstuv";
 enum { TIME_DIGITS = 9, DIGIT_BITS = 5, RANK_UNDATED = 1, FILE_BYTES_MAX = 4096 };
@@ -112,12 +112,7 @@ static bool set_abandoned(struct nl_incarnations *record, const char *list) {
 
 bool nl_incarnations_follow(struct nl_incarnations *record,
                             const struct nl_incarnation_claim *node) {
-    // The cluster has older nodes again, for example after a downgrade. They cannot keep the list
-    // up to date, and an outdated list would exclude current members.
-    if (node->id == NULL) {
-        return set_abandoned(record, "");
-    }
-    if (!is_valid_id(node->id)) {
+    if (node->id == nullptr || !is_valid_id(node->id)) {
         return false;
     }
     bool moves = strcmp(node->id, record->current) != 0;

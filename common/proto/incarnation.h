@@ -3,8 +3,8 @@
 // clients record which incarnations they have left, and refuse them.
 //
 // An incarnation that a record does not know is always accepted, because it may be a later restore.
-// Nodes of version 0.2.0 and earlier do not report their incarnation. They are refused only if the
-// current incarnation has listed their name or address as abandoned.
+// The exception is a node with an older or unknown incarnation whose name or address the current
+// incarnation has listed as abandoned.
 #ifndef NODELINK_COMMON_PROTO_INCARNATION_H
 #define NODELINK_COMMON_PROTO_INCARNATION_H
 
@@ -15,10 +15,10 @@
 #define NL_METADATA_INCARNATION "nodelink-incarnation"
 // From a node: the names and addresses of abandoned nodes, separated by spaces. Absent: not known.
 #define NL_METADATA_ABANDONED "nodelink-abandoned"
-// Replaces "Bearer " for an address that may be abandoned. Nodes that cannot check their
-// incarnation against the caller's record do not know this scheme, and reject the call.
+// Clients of 0.5.0 send this instead of "Bearer " to an address that may be abandoned, and with a
+// call for another node.
 #define NL_INCARNATION_SCHEME "Bearer-Checked "
-// Clients recognize the refusal by these words.
+// A stream's early status has no reason, so clients recognize the refusal by these words.
 #define NL_INCARNATION_LEFT_TEXT "was abandoned when the cluster was restored or recovered"
 
 // These values are not valid IDs.
@@ -37,8 +37,8 @@ enum {
 // Creates an ID whose first 10 characters hold its creation time. The time is later than that of
 // `parent`, whatever the clock says.
 void nl_incarnation_create(const char *parent, char ret[NL_INCARNATION_ID_SIZE]);
-// Orders incarnations. The first one ("" or NL_INCARNATION_FIRST) has rank 0, IDs from earlier
-// versions have rank 1, and the others have their creation time.
+// Orders incarnations. The first one ("" or NL_INCARNATION_FIRST) has rank 0, undated IDs have
+// rank 1, and the others have their creation time.
 uint64_t nl_incarnation_rank(const char *id);
 
 // What an agent or client remembers. A zeroed record belongs to the first incarnation.

@@ -83,24 +83,6 @@ uint64_t nl_plan_spec_bytes(const Plan *plan, const Nodelink__V1__TaskSpec *spec
     return bytes;
 }
 
-uint32_t nl_plan_version(const Plan *plan) {
-    enum { NOTIFY_OUTPUT_VERSION = 17 };
-    uint32_t version = plan->notify != NULL && plan->notify->output ? NOTIFY_OUTPUT_VERSION : 0;
-    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
-        if (f->version > version && nl_message_has(&plan->base, f->name)) {
-            version = f->version;
-        }
-    }
-    return version;
-}
-
-uint32_t nl_job_rules_version(const Plan *rules) {
-    if (rules == NULL) {
-        return 0;
-    }
-    return nl_plan_version(rules) > NL_PLAN_VERSION ? nl_plan_version(rules) : NL_PLAN_VERSION;
-}
-
 bool nl_plan_has_rules(const Plan *plan) {
     for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
         if (nl_plan_is_rule(f) && nl_message_has(&plan->base, f->name)) {

@@ -1,5 +1,5 @@
-// The fields of a run's plan, and its safe defaults. One table drives the JSON form, the version
-// checks, retries and the rules of saved jobs. Pure.
+// The fields of a run's plan, and its safe defaults. One table drives the JSON form, the check of
+// `client_version`, retries and the rules of saved jobs. Pure.
 #ifndef NODELINK_COMMON_PROTO_PLAN_H
 #define NODELINK_COMMON_PROTO_PLAN_H
 
@@ -21,7 +21,7 @@ enum nl_plan_kind {
 struct nl_plan_field {
     const char *name;      // in RunPlan; NULL ends the table
     const char *api_name;  // in JSON and YAML; NULL: not accepted there
-    uint32_t version;      // the feature version that all nodes need; 0: any that supports runs
+    uint32_t version;      // the feature version that added it; 0: the first with runs
     enum nl_plan_kind kind;
 };
 extern const struct nl_plan_field NL_PLAN_FIELDS[];
@@ -36,6 +36,9 @@ enum { NL_PLAN_RESUME_VERSION = 18 };
 // From this version on, a client that waits for a lock repeats its request with the same run ID.
 enum { NL_PLAN_QUEUE_VERSION = 19 };
 enum {
+    NL_PLAN_AGENTS_MAX = 50000,
+    NL_PLAN_BYTES_MAX = 2 << 20,  // encoded
+    NL_PLAN_BATCHES_MAX = 1000,
     NL_PLAN_STEPS_MAX = 20,
     NL_PLAN_HOOK_HOSTS_MAX = 500,  // in a batch with `before` or `after`, to fit in a variable
 };
@@ -45,10 +48,6 @@ const ProtobufCFieldDescriptor *nl_plan_member(const struct nl_plan_field *field
 // The bytes of the task specs that a run on n_agents hosts stores. A plan with steps has its own.
 uint64_t nl_plan_spec_bytes(const Nodelink__V1__RunPlan *plan, const Nodelink__V1__TaskSpec *spec,
                             size_t n_agents);
-// The feature version that the plan needs. Older nodes would ignore some of its fields.
-uint32_t nl_plan_version(const Nodelink__V1__RunPlan *plan);
-// Returns the feature version that the rollout rules of a saved job need. `rules` may be NULL.
-uint32_t nl_job_rules_version(const Nodelink__V1__RunPlan *rules);
 bool nl_plan_has_rules(const Nodelink__V1__RunPlan *plan);
 // Returns the name of a rule in `plan` that only a step can have, and not its job, or NULL.
 const char *nl_plan_rule_of_steps(const Nodelink__V1__RunPlan *plan);

@@ -22,12 +22,6 @@ const char NL_SSH_SFTP[] =
     "echo 'sftp-server is not installed on this host; install it (Debian: openssh-sftp-server), "
     "or use nodelink cp' >&2; exit 127";
 
-static const char SFTP_OF_OLDER_CLIENTS[] =
-    "for p in /usr/lib/openssh /usr/libexec/openssh /usr/lib/ssh /usr/libexec; do "
-    "[ ! -x $p/sftp-server ] || exec $p/sftp-server; done; "
-    "echo 'sftp-server is not installed on this host; install it (Debian: openssh-sftp-server), "
-    "or use nodelink cp' >&2; exit 127";
-
 static bool runs_script(const Nodelink__V1__TaskSpec *spec, const char *script) {
     return spec->builtin[0] == '\0' && spec->n_argv == 5 && strcmp(spec->argv[0], "/bin/sh") == 0 &&
            strcmp(spec->argv[1], "-c") == 0 && strcmp(spec->argv[2], script) == 0;
@@ -40,7 +34,7 @@ const char *nl_ssh_program(const Nodelink__V1__TaskSpec *spec) {
 char *nl_ssh_describe(const Nodelink__V1__TaskSpec *spec) {
     const char *program = nl_ssh_program(spec);
     char *text = NULL;
-    if (runs_script(spec, NL_SSH_SFTP) || runs_script(spec, SFTP_OF_OLDER_CLIENTS)) {
+    if (runs_script(spec, NL_SSH_SFTP)) {
         return strdup("(ssh) sftp");
     }
     return program != NULL && asprintf(&text, "(ssh) %s%s[private command line]", program,

@@ -32,8 +32,7 @@ enum { NL_SSH_LINE_MAX = 120 * 1024 };  // bytes of a command line
 // because it also closes when the process is killed, which must reset the connection.
 #define NL_FORWARD_BUILTIN "connect"
 enum { NL_FORWARD_HEADER = 4 };
-// With this as argv[1], the builtin carries many connections instead (common/forward). Older nodes
-// and agents refuse such a task before it connects.
+// With this as argv[1], the builtin carries many connections instead (common/forward).
 #define NL_FORWARD_MULTIPLEX "multiplex"
 enum { NL_FORWARD_EXIT_USAGE = 2 };  // the agent does not know the builtin or its arguments
 bool nl_forward_arguments_ok(char *const *argv, size_t n);

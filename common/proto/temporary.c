@@ -3,9 +3,7 @@
 #include <string.h>
 
 bool nl_refusal_is_temporary(const char *message) {
-    static const char *const PHRASES[] = {"try again", "try another", "out of memory", "no memory",
-                                          // Up to 0.4.0, this message gives no advice.
-                                          "too many runs are in progress"};
+    static const char *const PHRASES[] = {"try again", "try another", "out of memory", "no memory"};
     for (size_t i = 0; i < sizeof PHRASES / sizeof *PHRASES; i++) {
         if (strcasestr(message, PHRASES[i]) != NULL) {
             return true;

@@ -6,4 +6,8 @@
 // version 17 on, hosts that such a run cannot reach do not count toward its limit of failures.
 #define NL_UPGRADE_LABEL "nodelink-upgrade"
 
+// The target of their copy. The agent's systemd unit creates the parent directory, which only root
+// can enter.
+#define NL_UPGRADE_DIR "/var/lib/nodelink-agent/upgrade/"
+
 #endif

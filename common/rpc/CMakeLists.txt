@@ -11,7 +11,7 @@ file(GLOB imported ${root}/nodelink/v1/*.proto)
 list(TRANSFORM protos PREPEND ${root}/ OUTPUT_VARIABLE proto_paths)
 set(descriptors ${CMAKE_CURRENT_BINARY_DIR}/descriptors)
 add_custom_command(
-    OUTPUT ${descriptors}.c
+    OUTPUT ${descriptors}.c ${descriptors}.pb
     COMMAND ${NL_PROTOC_C} -I ${root} --include_imports --descriptor_set_out=${descriptors}.pb
         ${protos}
     COMMAND ${NL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/embed-descriptors ${descriptors}.pb

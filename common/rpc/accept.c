@@ -95,8 +95,7 @@ bool nl_rpc_call_check_certificate(struct nl_rpc_call *call) {
     nl_rpc_call_set_reason(call, NL_RPC_REASON_NO_CERTIFICATE);
     nl_rpc_call_finish(
         call, NL_RPC_UNAUTHENTICATED,
-        "this server requires " NL_RPC_CERTIFICATE_NEEDED
-        ": set NODELINK_CLIENT_CERT and "
+        "this server requires a client certificate: set NODELINK_CLIENT_CERT and "
         "NODELINK_CLIENT_KEY for nodelink, or tls-cert-file and tls-key-file for an agent");
     return false;
 }

@@ -14,8 +14,8 @@ struct asking {
     bool done;
 };
 
-// Returns false if the next server should be tried. UNIMPLEMENTED comes from an older server, and
-// another server may know the method.
+// Returns false if the next server should be tried. UNIMPLEMENTED may come from a proxy or a
+// stock server, and another server may know the method.
 static bool is_final_status(enum nl_rpc_code code) {
     return code != NL_RPC_UNAVAILABLE && code != NL_RPC_DEADLINE_EXCEEDED &&
            code != NL_RPC_UNIMPLEMENTED;

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/config/value.h"
+#include "common/proto/incarnation.h"
 #include "common/rpc/internal.h"
 
 // Twice as many as fit into the size limit for metadata. gRPC 1.51 can deliver millions to a
@@ -228,37 +229,17 @@ void nl_rpc_call_set_reason(struct nl_rpc_call *call, enum nl_rpc_reason reason)
     pthread_mutex_unlock(&call->mutex);
 }
 
-// Fallback for released nodes: up to version 0.2.0, only the message tells the reason.
-static enum nl_rpc_reason reason_of_released_node(const struct nl_rpc_status *status) {
-    static const struct {
-        const char *part;
-        enum nl_rpc_code code;
-        enum nl_rpc_reason reason;
-    } MESSAGES[] = {
-        {"no token", NL_RPC_UNAUTHENTICATED, NL_RPC_REASON_NO_TOKEN},
-        {NL_RPC_CERTIFICATE_NEEDED, NL_RPC_UNAUTHENTICATED, NL_RPC_REASON_NO_CERTIFICATE},
-        {"was abandoned when the cluster was restored or recovered", NL_RPC_UNAVAILABLE,
-         NL_RPC_REASON_NODE_ABANDONED},
-        {"as untracked", NL_RPC_NOT_FOUND, NL_RPC_REASON_MAYBE_UNTRACKED},
-    };
-    for (size_t i = 0; i < sizeof MESSAGES / sizeof MESSAGES[0]; i++) {
-        if (status->code == MESSAGES[i].code && strstr(status->message, MESSAGES[i].part) != NULL) {
-            return MESSAGES[i].reason;
-        }
-    }
-    return NL_RPC_REASON_UNREPORTED;
-}
-
 enum nl_rpc_reason nl_rpc_call_reason(const struct nl_rpc_call *call,
                                       const struct nl_rpc_status *status) {
+    if (call == NULL) {
+        return NL_RPC_REASON_UNREPORTED;
+    }
     // No poller writes the reason once the call has ended.
-    if (call != NULL && call->reason != NL_RPC_REASON_UNREPORTED) {
+    if (call->reason != NL_RPC_REASON_UNREPORTED || !call->has_early_status) {
         return call->reason;
     }
-    enum nl_rpc_reason reason = reason_of_released_node(status);
     // An early status has no trailers, but only a node sends one.
-    if (reason == NL_RPC_REASON_UNREPORTED && call != NULL && call->has_early_status) {
-        return NL_RPC_REASON_OTHER;
-    }
-    return reason;
+    bool is_abandoned = status->code == NL_RPC_UNAVAILABLE &&
+                        strstr(status->message, NL_INCARNATION_LEFT_TEXT) != NULL;
+    return is_abandoned ? NL_RPC_REASON_NODE_ABANDONED : NL_RPC_REASON_OTHER;
 }

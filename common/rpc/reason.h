@@ -7,8 +7,7 @@
 #include "common/rpc/rpc.h"
 
 enum nl_rpc_reason {
-    NL_RPC_REASON_UNREPORTED,  // the error comes from gRPC itself, a proxy or a node of version
-                               // 0.2.0
+    NL_RPC_REASON_UNREPORTED,  // the error comes from gRPC itself or a proxy
     NL_RPC_REASON_OTHER,       // none of the following, or a reason of a later version
     NL_RPC_REASON_NO_TOKEN,
     NL_RPC_REASON_NO_CERTIFICATE,

@@ -19,10 +19,6 @@
 #include <stdint.h>
 #include <uv.h>
 
-// Clients recognize the refusal of a call without a certificate by these words. All releases use
-// them.
-#define NL_RPC_CERTIFICATE_NEEDED "a client certificate"
-
 struct nl_metrics;      // common/metrics/metrics.h
 struct nl_rpc;          // gRPC in this process: completion queue, pollers, hand-over to one loop
 struct nl_rpc_server;   // one listening server

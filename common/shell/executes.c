@@ -234,7 +234,7 @@ static bool is_shell_script(const char *text) {
     }
     snprintf(line, sizeof line, "%.*s", (int)strcspn(text + 2, "\r\n"), text + 2);
     for (const char *word; (word = strsep(&rest, " \t")) != NULL;) {
-        if (nl_shell_is_shell(nl_shell_base_name(word))) {
+        if (nl_shell_is_shell(basename(word))) {
             return true;
         }
     }

@@ -44,7 +44,7 @@ static bool is_for_a_shell(const char *script) {
     }
     snprintf(line, sizeof line, "%.*s", (int)strcspn(script + 2, "\n"), script + 2);
     for (char *rest = line; rest != NULL;) {
-        if (nl_shell_is_shell(nl_shell_base_name(strsep(&rest, " \t")))) {
+        if (nl_shell_is_shell(basename(strsep(&rest, " \t")))) {
             return true;
         }
     }

@@ -40,11 +40,6 @@ bool nl_shell_name_in(const char *name, const char *list) {
     return false;
 }
 
-const char *nl_shell_base_name(const char *path) {
-    const char *slash = strrchr(path, '/');
-    return slash != NULL ? slash + 1 : path;
-}
-
 bool nl_shell_is_shell(const char *name) {
     return nl_shell_name_in(name, "sh bash dash ash ksh mksh zsh");
 }
@@ -84,7 +79,7 @@ bool nl_shell_has_argument(const struct nl_shell_program *program, const char *l
 }
 
 static const struct wrapper *find_wrapper(const char *path) {
-    const char *name = nl_shell_base_name(path);
+    const char *name = basename(path);
     for (size_t i = 0; i < sizeof WRAPPERS / sizeof *WRAPPERS; i++) {
         if (name[0] == WRAPPERS[i].name[0] && strcmp(name, WRAPPERS[i].name) == 0) {
             return &WRAPPERS[i];
@@ -128,7 +123,7 @@ struct nl_shell_program nl_shell_program_of(const struct nl_shell_command *comma
         index = next;
     }
     return (struct nl_shell_program){
-        .name = nl_shell_base_name(command->words[index].value),
+        .name = basename(command->words[index].value),
         .index = index,
         .args = command->words + index + 1,
         .n_args = command->n_words - index - 1,

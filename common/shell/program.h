@@ -17,8 +17,6 @@ struct nl_shell_program nl_shell_program_of(const struct nl_shell_command *comma
 
 // Returns whether `name` is one of the words in `list`, which single spaces separate.
 bool nl_shell_name_in(const char *name, const char *list);
-// Returns the last component of a path.
-const char *nl_shell_base_name(const char *path);
 // Returns whether the program with this base name reads the POSIX shell language.
 bool nl_shell_is_shell(const char *name);
 // Returns whether the word has the form NAME=VALUE.

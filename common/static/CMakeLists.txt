@@ -9,10 +9,7 @@ target_link_libraries(nl_static_support PRIVATE nl_warnings)
 target_include_directories(nl_static_support SYSTEM PRIVATE ${NL_DEP_curl_INCLUDE_DIRS})
 
 set(problem "")
-set(node_libraries gnutls hogweed nettle gmp tasn1 idn2 unistring glib-2.0 pcre2-8)
-if(sysprof-capture-4 IN_LIST NL_DEP_glib_STATIC_LIBRARIES)
-    list(APPEND node_libraries sysprof-capture-4)
-endif()
+set(node_libraries gnutls hogweed nettle gmp tasn1 idn2 unistring)
 foreach(library IN LISTS node_libraries ITEMS curl microhttpd crypto)
     find_library(NL_STATIC_${library} lib${library}.a)
     mark_as_advanced(NL_STATIC_${library})
@@ -94,13 +91,9 @@ target_link_libraries(nl_static_node_libraries INTERFACE ${gnutls})
 foreach(library IN LISTS node_libraries)
     target_link_libraries(nl_static_node_libraries INTERFACE ${NL_STATIC_${library}})
 endforeach()
-# The shared libraries of these names must stay out of a static program.
-foreach(name IN ITEMS curl glib)
-    if(TARGET nl_dep_${name})
-        set_property(TARGET nl_dep_${name} PROPERTY INTERFACE_LINK_LIBRARIES
-            "$<$<NOT:$<BOOL:$<TARGET_PROPERTY:NL_STATIC>>>:PkgConfig::NL_DEP_${name}>")
-    endif()
-endforeach()
+# The shared libcurl must stay out of a static program.
+set_property(TARGET nl_dep_curl PROPERTY INTERFACE_LINK_LIBRARIES
+    "$<$<NOT:$<BOOL:$<TARGET_PROPERTY:NL_STATIC>>>:PkgConfig::NL_DEP_curl>")
 
 # nl_static_program(<name> [HTTP_SERVER] [NODE]) adds the static version of the executable <name>.
 # HTTP_SERVER: the program uses nl_http, without TLS unless it is the NODE.

@@ -6,6 +6,7 @@
 
 #include "common/base/err.h"
 #include "common/base/json_text.h"
+#include "common/base/text.h"
 
 int nl_cast_header(struct nl_buf *out, const struct nl_cast_header *h) {
     int rv = nl_buf_printf(out,
@@ -35,22 +36,6 @@ int nl_cast_remark(struct nl_buf *out, uint64_t ms, const char *text) {
     return append_event(out, ms, 'm', text, strlen(text));
 }
 
-// Returns the length of an incomplete UTF-8 character at the end of the data.
-static size_t incomplete_utf8_len(const uint8_t *data, size_t len) {
-    for (size_t back = 1; back <= 3 && back <= len; back++) {
-        uint8_t byte = data[len - back];
-        size_t whole = byte >= 0xf8   ? 1  // not a valid first byte
-                       : byte >= 0xf0 ? 4
-                       : byte >= 0xe0 ? 3
-                       : byte >= 0xc0 ? 2
-                                      : 1;
-        if (byte < 0x80 || byte >= 0xc0) {
-            return whole > back ? back : 0;
-        }
-    }
-    return 0;
-}
-
 int nl_cast_output(struct nl_buf *out, struct nl_cast_text *t, uint64_t ms, const uint8_t *data,
                    size_t len) {
     struct nl_buf all;
@@ -58,7 +43,7 @@ int nl_cast_output(struct nl_buf *out, struct nl_cast_text *t, uint64_t ms, cons
     int rv = nl_buf_append(&all, t->rest, t->n_rest);
     rv = rv == NL_OK ? nl_buf_append(&all, data, len) : rv;
     if (rv == NL_OK) {
-        t->n_rest = incomplete_utf8_len(all.data, all.len);
+        t->n_rest = all.len - nl_text_whole_len((const char *)all.data, all.len);
         all.len -= t->n_rest;
         if (t->n_rest > 0) {
             memcpy(t->rest, all.data + all.len, t->n_rest);

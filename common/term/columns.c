@@ -19,33 +19,17 @@ static void create_utf8_locale(void) {
     utf8 = newlocale(LC_CTYPE_MASK, "C.UTF-8", (locale_t)0);
 }
 
-// Returns the length of the UTF-8 character at `text`, or 0 if there is none. Unlike mbrtowc, this
-// needs no locale.
-static size_t decode_utf8(const char *text, wchar_t *ret) {
-    uint32_t c = (uint8_t)text[0];
-    size_t len = c < 0x80 ? 1 : c < 0xe0 ? 2 : c < 0xf0 ? 3 : 4;
-    if (strnlen(text, len) < len || !nl_text_utf8_ok(text, len)) {
-        return 0;
-    }
-    c &= len > 1 ? 0x7fu >> len : 0x7fu;
-    for (size_t i = 1; i < len; i++) {
-        c = c << 6 | ((uint8_t)text[i] & 0x3fu);
-    }
-    *ret = (wchar_t)c;
-    return len;
-}
-
 // Returns the length in bytes of the character at `text` (0 at the end), and its width in
 // *ret_columns. An invalid byte takes one column, and so does every character if the locale is
 // missing.
 static size_t measure_next_char(const char *text, size_t *ret_columns) {
-    wchar_t c = 0;
-    size_t len = decode_utf8(text, &c);
+    uint32_t c = 0;
+    size_t len = nl_text_utf8_char(text, strnlen(text, 4), &c);
     *ret_columns = 1;
     if (len == 0) {
         return *text != '\0';
     }
-    int wide = wcwidth(c);
+    int wide = wcwidth((wchar_t)c);
     *ret_columns = wide >= 0 ? (size_t)wide : 1;
     return len;
 }

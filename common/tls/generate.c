@@ -51,9 +51,9 @@ static int read_ca(struct maker *m, const struct nl_tls_pair *ca) {
 
 // ---- the certificate ---------------------------------------------------------
 
-// Agents and clients take the CA with the latest start for the current one; up to release 0.3.0,
-// the one with the latest notBefore. They would keep trusting a predecessor with a later date, so
-// this raises both dates as far as needed.
+// Agents and clients take the CA with the latest start for the current one, and compare notBefore
+// if the starts are equal. They would keep trusting a predecessor with a later date, so this raises
+// both dates as far as needed.
 static bool follow_predecessors(const char *replaces, uint64_t *start_s, uint64_t *valid_from_s) {
     STACK_OF(X509) *certs = sk_X509_new_null();
     bool ok = certs != NULL && (replaces == NULL || nl_tls_read_certs(replaces, certs));

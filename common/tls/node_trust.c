@@ -8,6 +8,7 @@
 
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/secret.h"
 #include "common/base/text.h"
 #include "common/tls/renew.h"
 #include "common/tls/retired.h"
@@ -37,14 +38,6 @@ bool nl_tls_trust_has_record(const char *data_dir) {
 }
 
 // ---- the history -------------------------------------------------------------------
-
-// Frees a text that may contain a key.
-static void wipe(char *pem) {
-    if (pem != NULL) {
-        explicit_bzero(pem, strlen(pem));
-    }
-    free(pem);
-}
 
 // A file that is missing, or that this user may not read, counts as empty. The node's user owns the
 // record, but other users also run commands with the node's configuration.
@@ -80,7 +73,7 @@ struct sources {
 
 static void free_sources(struct sources *s) {
     free(s->history);
-    wipe(s->configured);
+    nl_free_secret(s->configured);
     free(s->stored);
 }
 
@@ -153,7 +146,7 @@ static int remove_retired(const struct sources *s, char **pem, char *text, size_
         return rv;
     }
     // Also if nothing was removed, because a TLS library may accept blocks that were not examined.
-    wipe(*pem);
+    nl_free_secret(*pem);
     *pem = kept;
     return NL_OK;
 }
@@ -189,6 +182,6 @@ void nl_tls_trust_explain(const char *path, const char *cert, char *text, size_t
                                      "renewed certificate again, or "
                                    : "");
     }
-    wipe(cas);
+    nl_free_secret(cas);
     free_sources(&s);
 }

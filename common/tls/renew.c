@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <time.h>
 
 #include "common/base/err.h"
@@ -14,15 +15,10 @@
 
 enum { TURNS_MAX = 50, DAY_S = 86400 };
 
-static uint64_t min_u64(uint64_t a, uint64_t b) {
-    return a < b ? a : b;
-}
-
 // ---- signing -------------------------------------------------------------------
 
 struct span {
     uint64_t from_s, until_s;
-    uint64_t not_before_s;  // 0: the certificate is backdated
 };
 
 // Returns an owned copy of the certificate with a new issuer and validity period.
@@ -36,7 +32,7 @@ static X509 *reissue_certificate(const X509 *old, const struct nl_tls_signer *by
     bool has_id = X509_get0_subject_key_id(by->cert) != NULL;
     bool ok =
         cert != NULL && X509_set_issuer_name(cert, X509_get_subject_name(by->cert)) == 1 &&
-        nl_tls_backdate(cert, span.from_s, span.not_before_s) &&
+        nl_tls_backdate(cert, span.from_s, 0) &&
         ASN1_TIME_set(X509_getm_notAfter(cert), (time_t)span.until_s) != NULL &&
         (!has_id || nl_tls_add_extension(cert, by->cert, NID_authority_key_identifier, "keyid")) &&
         nl_tls_sign(cert, by->key);
@@ -55,18 +51,14 @@ static bool write_reissued_cert(BIO *out, const X509 *old, const struct nl_tls_s
     return ok;
 }
 
-// Each certificate is followed by a copy that is not backdated. Programs up to release 0.3.0 choose
-// the current certificate by notBefore, and `rotate-ca` measures its overlap from that date.
 static bool write_renewal_series(BIO *out, const X509 *old, const struct nl_tls_signer *by,
                                  uint64_t start_s, uint64_t days) {
     uint64_t end_s = nl_tls_unix_seconds(X509_get0_notAfter(by->cert)), valid_s = days * DAY_S;
     struct span span = {.from_s = start_s};
     bool ok = true;
     for (int i = 0; ok && i < TURNS_MAX && span.until_s < end_s; i++) {
-        span.until_s = min_u64(span.from_s + valid_s, end_s);
-        struct span copy = span;
-        copy.not_before_s = span.from_s;
-        ok = write_reissued_cert(out, old, by, span) && write_reissued_cert(out, old, by, copy);
+        span.until_s = MIN(span.from_s + valid_s, end_s);
+        ok = write_reissued_cert(out, old, by, span);
         span.from_s += valid_s / 3 * 2;
     }
     return ok;
@@ -86,8 +78,8 @@ static int renew_or_cross_sign(const char *old, const struct nl_tls_pair *ca, ui
         bool is_ca = X509_check_ca(cert) != 0;
         uint64_t own_end_s = cross ? nl_tls_unix_seconds(X509_get0_notAfter(cert)) : UINT64_MAX;
         const struct span whole = {
-            .from_s = now_s - min_u64(now_s, NL_TLS_CLOCKS_DIFFER_S),
-            .until_s = min_u64(nl_tls_unix_seconds(X509_get0_notAfter(by.cert)), own_end_s)};
+            .from_s = now_s - MIN(now_s, NL_TLS_CLOCKS_DIFFER_S),
+            .until_s = MIN(nl_tls_unix_seconds(X509_get0_notAfter(by.cert)), own_end_s)};
         bool ok = out != NULL &&
                   (is_ca ? write_reissued_cert(out, cert, &by, whole)
                          : write_renewal_series(out, cert, &by, whole.from_s, days)) &&
@@ -182,7 +174,8 @@ struct turns {
     uint64_t next_s, until_s;
 };
 
-// Of two certificates with the same start, the backdated one is the current one.
+// A series from release 0.4.0 or 0.5.0 has two certificates for each start. The backdated one is
+// the current one.
 static struct turns scan_renewal_series(STACK_OF(X509) * certs, uint64_t now_s) {
     struct turns t = {0};
     uint64_t best_s = 0, best_not_before_s = UINT64_MAX;
@@ -197,7 +190,7 @@ static struct turns scan_renewal_series(STACK_OF(X509) * certs, uint64_t now_s) 
         t.n++;
         t.until_s = until_s > t.until_s ? until_s : t.until_s;
         if (from_s > now_s) {
-            t.next_s = t.next_s == 0 ? from_s : min_u64(t.next_s, from_s);
+            t.next_s = t.next_s == 0 ? from_s : MIN(t.next_s, from_s);
         } else if (from_s > best_s || (from_s == best_s && not_before_s <= best_not_before_s)) {
             best_s = from_s;
             best_not_before_s = not_before_s;
@@ -255,7 +248,7 @@ uint64_t nl_tls_issuers_end(const char *pem) {
     for (int n = 0; cert != NULL && n < sk_X509_num(certs); n++) {
         cert = find_issuer(certs, cert);
         if (cert != NULL) {
-            end_s = min_u64(end_s, nl_tls_unix_seconds(X509_get0_notAfter(cert)));
+            end_s = MIN(end_s, nl_tls_unix_seconds(X509_get0_notAfter(cert)));
         }
     }
     sk_X509_pop_free(certs, X509_free);

@@ -1,8 +1,7 @@
 // Renews certificates for existing keys. The holder of the CA's key signs a series of consecutive
 // certificates in advance, so that a node stays valid without that key or an operator. Any thread.
 //
-// These certificates are backdated. "Start" means the real start (nl_tls_start_s in sign.h). For
-// released programs, a series also contains a copy of each certificate that is not backdated.
+// These certificates are backdated. "Start" means the real start (nl_tls_start_s in sign.h).
 // `now_s` is the wall clock time of the issue.
 #ifndef NODELINK_COMMON_TLS_RENEW_H
 #define NODELINK_COMMON_TLS_RENEW_H

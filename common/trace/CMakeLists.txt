@@ -1,4 +1,4 @@
-nl_proto_library(nl_otlp_proto ROOT . PROTOS otlp_reply.proto)
+nl_proto_library(nl_otlp_proto ROOT . PROTOS otlp.proto)
 
 nl_library(nl_trace FOLDERS .
     LINK nl_base nl_messages nl_proto nl_rpc_once

@@ -66,11 +66,10 @@ static struct timespec deadline_after_ms(uint64_t ms) {
 
 void nl_exporter_put(struct nl_exporter *e, const struct nl_span *span) {
     uint8_t buffer[NL_SPAN_BYTES_MAX];
-    const uint8_t *data;
-    size_t len = nl_span_encode(span, buffer, &data);
+    size_t len = nl_span_encode(span, buffer);
     pthread_mutex_lock(&e->lock);
     size_t before = e->queue.len;
-    if (len == 0 || nl_buf_append(&e->queue, data, len) != NL_OK) {
+    if (len == 0 || nl_buf_append(&e->queue, buffer, len) != NL_OK) {
         e->stats.dropped++;
         nl_log_limited(&e->overflows, nl_clock_mono_ms(), 1, LINES_MS, NL_LOG_WARN, "trace",
                        len == 0 ? "dropping a span that is too large"
@@ -198,13 +197,9 @@ static void post_with_retries(struct nl_exporter *e, uint64_t spans, struct nl_o
 // Sends `n` spans in one request. Returns false if the exporter must stop sending.
 static bool send_spans(struct nl_exporter *e, const uint8_t *spans, size_t len, uint64_t n) {
     const struct nl_span_source source = {e->service, e->version, e->instance};
-    uint8_t buffer[NL_SPAN_HEAD_MAX];
-    const uint8_t *head;
     struct nl_otlp_reply reply;
-    size_t head_len = nl_span_head(&source, len, buffer, &head);
     nl_buf_clear(&e->request);
-    if (nl_buf_append(&e->request, head, head_len) == NL_OK &&
-        nl_buf_append(&e->request, spans, len) == NL_OK) {
+    if (nl_spans_request(&source, spans, len, &e->request) == NL_OK) {
         post_with_retries(e, n, &reply);
     } else {
         nl_otlp_reply_none(NL_OTLP_REFUSED, "out of memory", NULL, &reply);

@@ -7,6 +7,7 @@
 
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/text.h"
 
 enum { MASKED_LEN_MIN = 4 };  // masking shorter values would hide ordinary text
 
@@ -36,13 +37,6 @@ static bool percent_decode(char *text) {
     return true;
 }
 
-static bool is_printable(const char *text) {
-    while (*text >= ' ' && *text <= '~') {
-        text++;
-    }
-    return *text == '\0';
-}
-
 // Returns whether HTTP or gRPC sets this header itself, so that users may not.
 static bool is_reserved_header(const char *name) {
     return strncmp(name, "content-", 8) == 0 || strncmp(name, "grpc-", 5) == 0 ||
@@ -68,7 +62,7 @@ static const char *add_header_entry(struct nl_otlp_headers *h, char *entry, bool
     }
     bool decoded = of_file || percent_decode(value);
     value = trim_whitespace(value);
-    if (!decoded || *value == '\0' || !is_printable(value)) {
+    if (!decoded || *value == '\0' || !nl_text_is_printable(value)) {
         return "needs a value of printable ASCII characters";
     }
     if (h->count == NL_OTLP_HEADERS_MAX) {

@@ -1,6 +1,6 @@
 #include "common/trace/reply.h"
 
-#include <otlp_reply.pb-c.h>
+#include <otlp.pb-c.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,177 +1,89 @@
-// Encodes spans as protobuf from back to front, so that a nested message's length is known when its
-// length prefix is written.
 #include "common/trace/spans.h"
 
+#include <otlp.pb-c.h>
 #include <string.h>
 
-#include "common/base/buf.h"
+#include "common/base/err.h"
+#include "common/base/text.h"
 
-enum { VARINT = 0, FIXED64 = 1, BYTES = 2, FIXED32 = 5 };  // wire types
-enum { TEXT_MAX = 256 };
+enum { TEXT_MAX = 256, ATTRIBUTES_MAX = 32 };
 
-// Protobuf field numbers of the OTLP messages.
-enum { REQUEST_RESOURCE_SPANS = 1 };
-enum { RESOURCE_SPANS_RESOURCE = 1, RESOURCE_SPANS_SCOPE_SPANS = 2 };
-enum { RESOURCE_ATTRIBUTES = 1 };
-enum { SCOPE_SPANS_SCOPE = 1, SCOPE_SPANS_SPANS = 2 };
-enum { SCOPE_NAME = 1, SCOPE_VERSION = 2 };
-enum {
-    SPAN_TRACE_ID = 1,
-    SPAN_ID = 2,
-    SPAN_TRACE_STATE = 3,
-    SPAN_PARENT = 4,
-    SPAN_NAME = 5,
-    SPAN_KIND = 6,
-    SPAN_START = 7,
-    SPAN_END = 8,
-    SPAN_ATTRIBUTES = 9,
-    SPAN_LINKS = 13,
-    SPAN_STATUS = 15,
-    SPAN_FLAGS = 16,
-};
-enum { LINK_TRACE_ID = 1, LINK_SPAN_ID = 2, LINK_TRACE_STATE = 3, LINK_FLAGS = 6 };
-enum { STATUS_MESSAGE = 2, STATUS_CODE = 3 };
-enum { KEY_VALUE_KEY = 1, KEY_VALUE_VALUE = 2 };
-enum { VALUE_TEXT = 1, VALUE_NUMBER = 3 };
-
-struct writer {
-    uint8_t *start, *at, *end;
-    bool full;
+// The memory of a repeated KeyValue field.
+struct attributes {
+    Nlotlp__KeyValue *list[ATTRIBUTES_MAX], pairs[ATTRIBUTES_MAX];
+    Nlotlp__AnyValue values[ATTRIBUTES_MAX];
 };
 
-static void prepend_raw(struct writer *w, const void *data, size_t len) {
-    if (w->full || (size_t)(w->at - w->start) < len) {
-        w->full = true;
-        return;
-    }
-    w->at -= len;
-    memcpy(w->at, data, len);
+static ProtobufCBinaryData as_bytes(const void *data, size_t len) {
+    return (ProtobufCBinaryData){data != nullptr ? len : 0, (uint8_t *)data};
 }
 
-static void put_varint(struct writer *w, uint64_t value) {
-    uint8_t bytes[10];
-    size_t n = 0;
-    do {
-        bytes[n++] = (uint8_t)((value & 0x7f) | (value > 0x7f ? 0x80 : 0));
-        value >>= 7;
-    } while (value > 0);
-    prepend_raw(w, bytes, n);
-}
-
-static void put_tag(struct writer *w, unsigned field, unsigned type) {
-    put_varint(w, (uint64_t)field << 3 | type);
-}
-
-static void put_number(struct writer *w, unsigned field, uint64_t value) {
-    put_varint(w, value);
-    put_tag(w, field, VARINT);
-}
-
-static void put_fixed(struct writer *w, unsigned field, uint64_t value, size_t len) {
-    uint8_t bytes[8] = {0};
-    nl_put_little_endian(bytes, value, len);
-    prepend_raw(w, bytes, len);
-    put_tag(w, field, len == 8 ? FIXED64 : FIXED32);
-}
-
-static void put_bytes(struct writer *w, unsigned field, const void *data, size_t len) {
-    prepend_raw(w, data, len);
-    put_varint(w, len);
-    put_tag(w, field, BYTES);
-}
-
-static void put_text(struct writer *w, unsigned field, const char *text) {
+static ProtobufCBinaryData truncate_text(const char *text) {
     size_t len = strnlen(text, TEXT_MAX + 1);
-    if (len > TEXT_MAX) {  // cut at a character boundary
-        for (len = TEXT_MAX; len > 0 && ((uint8_t)text[len] & 0xc0) == 0x80; len--) {
+    return as_bytes(text, len > TEXT_MAX ? nl_text_whole_len(text, TEXT_MAX) : len);
+}
+
+// Returns the length of out->list.
+static size_t convert_attributes(const struct nl_span_attribute *attributes, size_t count,
+                                 struct attributes *out) {
+    size_t n = 0;
+    for (size_t i = 0; i < count; i++) {
+        const struct nl_span_attribute *a = &attributes[i];
+        if (a->key == nullptr) {
+            continue;
         }
+        Nlotlp__AnyValue *value = &out->values[n];
+        nlotlp__any_value__init(value);
+        if (a->text != nullptr) {
+            value->value_case = NLOTLP__ANY_VALUE__VALUE_TEXT;
+            value->text = truncate_text(a->text);
+        } else {
+            value->value_case = NLOTLP__ANY_VALUE__VALUE_NUMBER;
+            value->number = a->number;
+        }
+        nlotlp__key_value__init(&out->pairs[n]);
+        out->pairs[n].key = truncate_text(a->key);
+        out->pairs[n].value = value;
+        out->list[n] = &out->pairs[n];
+        n++;
     }
-    put_bytes(w, field, text, len);
+    return n;
 }
 
-// Wraps the bytes written since `end` as a nested message in this field.
-static void wrap_as_message(struct writer *w, unsigned field, const uint8_t *end) {
-    put_varint(w, (uint64_t)(end - w->at));
-    put_tag(w, field, BYTES);
-}
-
-static void put_attribute(struct writer *w, unsigned field, const struct nl_span_attribute *a) {
-    if (a->key == NULL) {
-        return;
+size_t nl_span_encode(const struct nl_span *span, uint8_t buffer[NL_SPAN_BYTES_MAX]) {
+    if (span->n_attributes > ATTRIBUTES_MAX) {
+        return 0;
     }
-    const uint8_t *end = w->at;
-    if (a->text != NULL) {
-        put_text(w, VALUE_TEXT, a->text);
-    } else {
-        put_number(w, VALUE_NUMBER, (uint64_t)a->number);
-    }
-    wrap_as_message(w, KEY_VALUE_VALUE, end);
-    put_text(w, KEY_VALUE_KEY, a->key);
-    wrap_as_message(w, field, end);
-}
-
-static void put_status(struct writer *w, const struct nl_span *span) {
-    const uint8_t *end = w->at;
-    if (span->status == NL_SPAN_UNSET) {
-        return;
-    }
-    put_number(w, STATUS_CODE, span->status);
-    if (span->status == NL_SPAN_ERROR && span->why != NULL) {
-        put_text(w, STATUS_MESSAGE, span->why);
-    }
-    wrap_as_message(w, SPAN_STATUS, end);
-}
-
-static void put_flags(struct writer *w, unsigned field, const struct nl_span *span) {
+    struct attributes attributes;
+    Nlotlp__Span m = NLOTLP__SPAN__INIT;
+    Nlotlp__Link link = NLOTLP__LINK__INIT;
+    Nlotlp__SpanStatus status = NLOTLP__SPAN_STATUS__INIT;
+    Nlotlp__ScopeSpans element = NLOTLP__SCOPE_SPANS__INIT;
+    m.trace_id = link.trace_id = as_bytes(span->trace_id, NL_TRACE_ID_LEN);
+    m.trace_state = link.trace_state = (char *)span->state;
     // Only sampled spans are exported.
-    const struct nl_trace trace = {.sampled = true, .random = span->random};
-    put_fixed(w, field, nl_trace_flags(&trace), 4);
-}
-
-// Unlike put_text, never truncates, because that would leave half a member.
-static void put_trace_state(struct writer *w, unsigned field, const struct nl_span *span) {
-    if (span->state != NULL && span->state[0] != '\0') {
-        put_bytes(w, field, span->state, strlen(span->state));
+    m.flags = link.flags =
+        nl_trace_flags(&(struct nl_trace){.sampled = true, .random = span->random});
+    m.span_id = as_bytes(span->id, NL_SPAN_ID_LEN);
+    m.parent_span_id = as_bytes(span->parent, NL_SPAN_ID_LEN);
+    m.name = truncate_text(span->name);
+    m.kind = span->kind;
+    m.start_time_unix_nano = span->start_ns;
+    m.end_time_unix_nano = span->end_ns;
+    m.n_attributes = convert_attributes(span->attributes, span->n_attributes, &attributes);
+    m.attributes = attributes.list;
+    link.span_id = as_bytes(span->link, NL_SPAN_ID_LEN);
+    m.link = span->link != nullptr ? &link : nullptr;
+    status.code = span->status;
+    if (span->status == NL_SPAN_ERROR && span->why != nullptr) {
+        status.message = truncate_text(span->why);
     }
-}
-
-static void put_link(struct writer *w, const struct nl_span *span) {
-    const uint8_t *end = w->at;
-    if (span->link != NULL) {
-        put_flags(w, LINK_FLAGS, span);
-        put_trace_state(w, LINK_TRACE_STATE, span);
-        put_bytes(w, LINK_SPAN_ID, span->link, NL_SPAN_ID_LEN);
-        put_bytes(w, LINK_TRACE_ID, span->trace_id, NL_TRACE_ID_LEN);
-        wrap_as_message(w, SPAN_LINKS, end);
+    m.status = span->status != NL_SPAN_UNSET ? &status : nullptr;
+    element.span = &m;
+    if (nlotlp__scope_spans__get_packed_size(&element) > NL_SPAN_BYTES_MAX) {
+        return 0;
     }
-}
-
-static size_t get_encoded_bytes(const struct writer *w, const uint8_t **ret) {
-    *ret = w->at;
-    return w->full ? 0 : (size_t)(w->end - w->at);
-}
-
-size_t nl_span_encode(const struct nl_span *span, uint8_t buffer[NL_SPAN_BYTES_MAX],
-                      const uint8_t **ret) {
-    struct writer w = {buffer, buffer + NL_SPAN_BYTES_MAX, buffer + NL_SPAN_BYTES_MAX, false};
-    put_flags(&w, SPAN_FLAGS, span);
-    put_status(&w, span);
-    put_link(&w, span);
-    for (size_t i = span->n_attributes; i > 0; i--) {
-        put_attribute(&w, SPAN_ATTRIBUTES, &span->attributes[i - 1]);
-    }
-    put_fixed(&w, SPAN_END, span->end_ns, 8);
-    put_fixed(&w, SPAN_START, span->start_ns, 8);
-    put_number(&w, SPAN_KIND, span->kind);
-    put_text(&w, SPAN_NAME, span->name);
-    if (span->parent != NULL) {
-        put_bytes(&w, SPAN_PARENT, span->parent, NL_SPAN_ID_LEN);
-    }
-    put_trace_state(&w, SPAN_TRACE_STATE, span);
-    put_bytes(&w, SPAN_ID, span->id, NL_SPAN_ID_LEN);
-    put_bytes(&w, SPAN_TRACE_ID, span->trace_id, NL_TRACE_ID_LEN);
-    wrap_as_message(&w, SCOPE_SPANS_SPANS, w.end);
-    return get_encoded_bytes(&w, ret);
+    return nlotlp__scope_spans__pack(&element, buffer);
 }
 
 size_t nl_spans_fit(const uint8_t *spans, size_t len, size_t max, uint64_t *ret_count) {
@@ -189,25 +101,40 @@ size_t nl_spans_fit(const uint8_t *spans, size_t len, size_t max, uint64_t *ret_
     return at;
 }
 
-size_t nl_span_head(const struct nl_span_source *source, size_t spans_len,
-                    uint8_t buffer[NL_SPAN_HEAD_MAX], const uint8_t **ret) {
-    const struct nl_span_attribute resource[] = {
+static int append_message(struct nl_buf *out, const ProtobufCMessage *message) {
+    int rv = nl_buf_reserve(out, protobuf_c_message_get_packed_size(message));
+    if (rv == NL_OK) {
+        out->len += protobuf_c_message_pack(message, out->data + out->len);
+    }
+    return rv;
+}
+
+int nl_spans_request(const struct nl_span_source *source, const uint8_t *spans, size_t len,
+                     struct nl_buf *out) {
+    const struct nl_span_attribute service[] = {
         {"service.name", source->service, 0},
         {"service.version", source->version, 0},
         {"service.instance.id", source->instance, 0},
     };
-    struct writer w = {buffer, buffer + NL_SPAN_HEAD_MAX, buffer + NL_SPAN_HEAD_MAX, false};
-    put_text(&w, SCOPE_VERSION, source->version);
-    put_text(&w, SCOPE_NAME, "nodelink");
-    wrap_as_message(&w, SCOPE_SPANS_SCOPE, w.end);
-    put_varint(&w, (uint64_t)(w.end - w.at) + spans_len);
-    put_tag(&w, RESOURCE_SPANS_SCOPE_SPANS, BYTES);
-    const uint8_t *end = w.at;
-    for (size_t i = sizeof resource / sizeof resource[0]; i > 0; i--) {
-        put_attribute(&w, RESOURCE_ATTRIBUTES, &resource[i - 1]);
-    }
-    wrap_as_message(&w, RESOURCE_SPANS_RESOURCE, end);
-    put_varint(&w, (uint64_t)(w.end - w.at) + spans_len);
-    put_tag(&w, REQUEST_RESOURCE_SPANS, BYTES);
-    return get_encoded_bytes(&w, ret);
+    struct attributes attributes;
+    struct nl_buf scope_spans = {};
+    Nlotlp__Scope scope = NLOTLP__SCOPE__INIT;
+    Nlotlp__ScopeSpans head = NLOTLP__SCOPE_SPANS__INIT;
+    Nlotlp__Resource resource = NLOTLP__RESOURCE__INIT;
+    Nlotlp__ResourceSpans resource_spans = NLOTLP__RESOURCE_SPANS__INIT;
+    Nlotlp__Request request = NLOTLP__REQUEST__INIT;
+    scope.name = (char *)"nodelink";
+    scope.version = truncate_text(source->version);
+    head.scope = &scope;
+    int rv = append_message(&scope_spans, &head.base);
+    rv = rv == NL_OK ? nl_buf_append(&scope_spans, spans, len) : rv;
+    resource.n_attributes =
+        convert_attributes(service, sizeof service / sizeof service[0], &attributes);
+    resource.attributes = attributes.list;
+    resource_spans.resource = &resource;
+    resource_spans.scope_spans = as_bytes(scope_spans.data, scope_spans.len);
+    request.resource_spans = &resource_spans;
+    rv = rv == NL_OK ? append_message(out, &request.base) : rv;
+    nl_buf_close(&scope_spans);
+    return rv;
 }

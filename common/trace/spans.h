@@ -5,10 +5,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "common/base/buf.h"
 #include "common/trace/traceparent.h"
 
 #define NL_SPAN_BYTES_MAX 4096  // the size limit of one encoded span
-#define NL_SPAN_HEAD_MAX 2048
+#define NL_SPAN_HEAD_MAX 2048   // the most that a request adds to its spans
 
 enum nl_span_kind { NL_SPAN_INTERNAL = 1, NL_SPAN_SERVER = 2, NL_SPAN_CLIENT = 3 };
 enum nl_span_status { NL_SPAN_UNSET = 0, NL_SPAN_OK = 1, NL_SPAN_ERROR = 2 };
@@ -33,21 +34,18 @@ struct nl_span {
     const char *why;  // error message; or NULL
 };
 
-// Encodes one element of ScopeSpans.spans at the end of `buffer`. Sets *ret to its start and
-// returns its length, or 0 if it is too long.
-size_t nl_span_encode(const struct nl_span *span, uint8_t buffer[NL_SPAN_BYTES_MAX],
-                      const uint8_t **ret);
+// Encodes one element of ScopeSpans.spans. Returns its length, or 0 if it is too large.
+size_t nl_span_encode(const struct nl_span *span, uint8_t buffer[NL_SPAN_BYTES_MAX]);
 
 // Returns the total length of the leading spans in `spans` that fit into `max` bytes, and their
 // number in *ret_count. `spans` must consist of results of nl_span_encode.
 size_t nl_spans_fit(const uint8_t *spans, size_t len, size_t max, uint64_t *ret_count);
 
-// nl_span_head encodes the part of an ExportTraceServiceRequest that precedes `spans_len` bytes of
-// encoded spans.
 struct nl_span_source {
     const char *service, *version, *instance;
 };
-size_t nl_span_head(const struct nl_span_source *source, size_t spans_len,
-                    uint8_t buffer[NL_SPAN_HEAD_MAX], const uint8_t **ret);
+// Appends an ExportTraceServiceRequest with these results of nl_span_encode to `out`.
+[[nodiscard]] int nl_spans_request(const struct nl_span_source *source, const uint8_t *spans,
+                                   size_t len, struct nl_buf *out);
 
 #endif

@@ -7,8 +7,9 @@
 
 // These names are part of the protocol.
 static const char *const NAMES[] = {
-    [NL_TREE_CAUSE_UNREPORTED] = "other",    [NL_TREE_CAUSE_OTHER] = "other",
-    [NL_TREE_CAUSE_NOT_FOUND] = "not-found", [NL_TREE_CAUSE_DENIED] = "denied",
+    [NL_TREE_CAUSE_OTHER] = "other",
+    [NL_TREE_CAUSE_NOT_FOUND] = "not-found",
+    [NL_TREE_CAUSE_DENIED] = "denied",
     [NL_TREE_CAUSE_NO_SPACE] = "no-space",
 };
 
@@ -34,10 +35,7 @@ const char *nl_tree_cause_name(enum nl_tree_cause cause) {
 }
 
 enum nl_tree_cause nl_tree_cause_parse(const char *name) {
-    if (name == NULL) {
-        return NL_TREE_CAUSE_UNREPORTED;
-    }
-    for (size_t i = NL_TREE_CAUSE_OTHER; i < sizeof NAMES / sizeof NAMES[0]; i++) {
+    for (size_t i = 0; name != NULL && i < sizeof NAMES / sizeof NAMES[0]; i++) {
         if (strcmp(name, NAMES[i]) == 0) {
             return (enum nl_tree_cause)i;
         }
@@ -45,28 +43,7 @@ enum nl_tree_cause nl_tree_cause_parse(const char *name) {
     return NL_TREE_CAUSE_OTHER;
 }
 
-enum nl_tree_cause nl_tree_cause_of_released_agent(const char *message) {
-    static const struct {
-        const char *part;
-        enum nl_tree_cause cause;
-    } MESSAGES[] = {{"No such file or directory", NL_TREE_CAUSE_NOT_FOUND},
-                    {"Not a directory", NL_TREE_CAUSE_NOT_FOUND},
-                    {"no such user on this host", NL_TREE_CAUSE_NOT_FOUND},
-                    {"Permission denied", NL_TREE_CAUSE_DENIED},
-                    {"Operation not permitted", NL_TREE_CAUSE_DENIED},
-                    {"Read-only file system", NL_TREE_CAUSE_DENIED},
-                    {"No space left on device", NL_TREE_CAUSE_NO_SPACE},
-                    {"Disk quota exceeded", NL_TREE_CAUSE_NO_SPACE},
-                    {" bytes, and the disk has ", NL_TREE_CAUSE_NO_SPACE}};
-    for (size_t i = 0; i < sizeof MESSAGES / sizeof MESSAGES[0]; i++) {
-        if (strstr(message, MESSAGES[i].part) != NULL) {
-            return MESSAGES[i].cause;
-        }
-    }
-    return NL_TREE_CAUSE_OTHER;
-}
-
-// Released receivers read the payload as a C string, so they ignore the cause after the NUL.
+// The cause follows the text's NUL, so that a receiver can read the payload as a C string.
 size_t nl_tree_put_note(uint8_t *out, const char *text, enum nl_tree_cause cause) {
     const char *name = nl_tree_cause_name(cause);
     size_t text_size = strlen(text) + 1, len = text_size + strlen(name);

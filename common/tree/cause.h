@@ -6,8 +6,7 @@
 #include <stdint.h>
 
 enum nl_tree_cause {
-    NL_TREE_CAUSE_UNREPORTED,  // the sender has version 0.2.0 or earlier
-    NL_TREE_CAUSE_OTHER,       // none of the following, or a cause of a later version
+    NL_TREE_CAUSE_OTHER,  // none of the following, or a cause of a later version
     NL_TREE_CAUSE_NOT_FOUND,
     NL_TREE_CAUSE_DENIED,
     NL_TREE_CAUSE_NO_SPACE,
@@ -15,9 +14,7 @@ enum nl_tree_cause {
 
 enum nl_tree_cause nl_tree_cause_of_errno(int error);
 const char *nl_tree_cause_name(enum nl_tree_cause cause);
-enum nl_tree_cause nl_tree_cause_parse(const char *name);  // NULL: NL_TREE_CAUSE_UNREPORTED
-// Fallback for released agents, which report only a message.
-enum nl_tree_cause nl_tree_cause_of_released_agent(const char *message);
+enum nl_tree_cause nl_tree_cause_parse(const char *name);  // NULL: NL_TREE_CAUSE_OTHER
 
 // Writes a whole note record, and returns its length. `out` needs room for the text and 32 bytes.
 size_t nl_tree_put_note(uint8_t *out, const char *text, enum nl_tree_cause cause);

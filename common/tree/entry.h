@@ -33,7 +33,6 @@ enum nl_tree_type {
     NL_TREE_CHECK = 'c',
     NL_TREE_SIZE = 's',
     NL_TREE_DONE = 'z',
-    // Older receivers do not know the following record types.
     NL_TREE_UNSENT = 'u',
     NL_TREE_QUERY = 'q',
     NL_TREE_ASK = 'a',
@@ -48,7 +47,7 @@ enum nl_tree_query {
 };
 
 // The kind of copy that a top-level directory belongs to. It is part of the directory's stamp
-// (origin.h), which is also the size in its query. Older receivers ignore both.
+// (origin.h), which is also the size in its query.
 enum nl_tree_scope {
     NL_TREE_TO_ONE = 0,
     NL_TREE_TO_MANY = 1,

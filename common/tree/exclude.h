@@ -4,7 +4,7 @@
 
 #include <stddef.h>
 
-// A flag of the agent's `send`, followed by one pattern. An older agent refuses it.
+// A flag of the agent's `send`, followed by one pattern.
 #define NL_TREE_FLAG_EXCLUDE "--exclude"
 
 enum { NL_TREE_EXCLUDES_MAX = 100, NL_TREE_PATTERN_MAX = 255 };

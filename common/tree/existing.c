@@ -7,8 +7,6 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "common/tree/path.h"
-
 static const char *describe_file_type(mode_t mode) {
     switch (mode & S_IFMT) {
         case S_IFDIR:
@@ -66,7 +64,7 @@ bool nl_tree_has_room(int dir, uint64_t bytes, char *error, size_t error_size) {
         (uint64_t)fs.f_bavail * fs.f_frsize >= bytes) {
         return true;
     }
-    snprintf(error, error_size, "needs %" PRIu64 NL_TREE_NO_SPACE "%" PRIu64, bytes,
+    snprintf(error, error_size, "needs %" PRIu64 " bytes, and the disk has %" PRIu64, bytes,
              (uint64_t)fs.f_bavail * fs.f_frsize);
     return false;
 }

@@ -5,14 +5,10 @@
 #include <unistd.h>
 
 #include "common/base/err.h"
-
-static bool is_inside_folder(const char *name, const char *folder) {
-    size_t len = strlen(folder);
-    return strncmp(name, folder, len) == 0 && name[len] == '/';
-}
+#include "common/base/text.h"
 
 size_t nl_tree_folders_leave(struct nl_tree_folders *f, const char *name) {
-    while (f->over < f->n && !is_inside_folder(name, f->all[f->n - 1].name)) {
+    while (f->over < f->n && !nl_text_is_below(name, f->all[f->n - 1].name)) {
         struct nl_tree_folder last = f->all[f->n - 1];
         struct nl_tree_folder *to = f->all + f->over;
         memmove(to + 1, to, (f->n - 1 - f->over) * sizeof *to);  // cheap: few directories are open

@@ -5,18 +5,6 @@
 
 #include "common/base/text.h"
 
-bool nl_tree_is_flag_refusal(const char *message, size_t len) {
-    static const char *const REFUSALS[] = {"receive: give flags, -- and one target",
-                                           "send: give -- and what to copy"};
-    for (size_t i = 0; i < sizeof REFUSALS / sizeof REFUSALS[0]; i++) {
-        size_t needed = strlen(REFUSALS[i]);
-        if (len >= needed && memcmp(message, REFUSALS[i], needed) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 size_t nl_tree_path_home_len(const char *path) {
     return path[0] == '~' ? strcspn(path, "/") : 0;
 }

@@ -8,21 +8,10 @@
 // In the stream, this name marks a directory whose contents are copied into the target itself.
 #define NL_TREE_CONTENTS "."
 
-// Flags of the agent's `send` and `receive` builtins. An older agent refuses these flags instead of
-// misreading the path as literal text, so they are passed only when a path needs them.
+// Flags of the agent's `send` and `receive` builtins.
 #define NL_TREE_FLAG_EXPAND "--expand"  // `~` is a home directory, and `dir/.` means the contents
 #define NL_TREE_FLAG_GLOB "--glob"      // sources are patterns
 #define NL_TREE_FLAG_SINGLE "--single"  // fail if the patterns match more than one name
-
-// Fallback for released agents: whether this is their message about a flag that they do not know.
-bool nl_tree_is_flag_refusal(const char *message, size_t len);
-#define NL_TREE_TOO_OLD                                                                       \
-    "the agent is too old for this copy; upgrade it, or use full paths without ~, wildcards " \
-    "and a final /., and no --exclude"
-
-// Released nodes derive an HTTP status from these parts of a message, so they must not change.
-#define NL_TREE_NO_USER "no such user on this host"
-#define NL_TREE_NO_SPACE " bytes, and the disk has "
 
 // The length of a leading "~" or "~user"; 0 if there is none.
 size_t nl_tree_path_home_len(const char *path);
@@ -37,8 +26,7 @@ bool nl_tree_path_needs_expansion(const char *path);
 // or "root" for "/". A name that does not fit is truncated.
 void nl_tree_path_name(const char *path, char *out, size_t size);
 
-// Removes slashes from the end of a remote source that is not a pattern. An older agent would name
-// "link/" after the directory that the link points to.
+// Removes slashes from the end of a remote source that is not a pattern.
 void nl_tree_path_trim(char *path);
 
 #endif

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/tree/path.h"
 
 enum { FILES_MAX = 1000000 };
@@ -20,15 +21,13 @@ struct nl_tree_request {
     size_t n_accepted;   // a name may be accepted several times
     const char *folder;  // the last accepted name if it is a folder; points into `names`
     bool may_merge;      // there can be several sources
-    bool may_override;
-    void *files;  // a tree of struct file (search.h), if sources may merge
+    void *files;         // a tree of struct file (search.h), if sources may merge
     size_t n_files;
 };
 
 // A name in the target. `version` tells whether a second entry with that name is the same file.
 struct file {
     uint64_t version;
-    bool is_source;
     char name[];
 };
 
@@ -110,11 +109,6 @@ static const char *check_top_level(struct nl_tree_request *r, const struct nl_tr
     return problem;
 }
 
-static bool is_inside_folder(const char *name, const char *top) {
-    size_t len = strlen(top);
-    return strncmp(name, top, len) == 0 && name[len] == '/';
-}
-
 static bool was_accepted(const struct nl_tree_request *r, const char *name) {
     char top[NL_TREE_NAME_MAX + 1];
     snprintf(top, sizeof top, "%.*s", (int)strcspn(name, "/"), name);
@@ -126,13 +120,11 @@ static int compare_files(const void *a, const void *b) {
 }
 
 static struct file *new_file(const char *name, uint64_t version) {
-    bool is_source = strchr(name, '/') == NULL;
     name += strncmp(name, "./", 2) == 0 ? 2 : 0;
     size_t size = strlen(name) + 1;
     struct file *file = malloc(sizeof *file + size);
     if (file != NULL) {
         file->version = version;
-        file->is_source = is_source;
         memcpy(file->name, name, size);
     }
     return file;
@@ -154,7 +146,7 @@ static uint64_t find_version(const struct nl_tree_request *r, const struct nl_tr
 }
 
 // Refuses a file that would replace another file of this stream. A sender checks that before it
-// starts (clash.h), unless it is an older agent.
+// starts (clash.h), but the client does not trust it.
 static const char *check_name_is_free(struct nl_tree_request *r, const struct nl_tree_entry *e) {
     if (!r->may_merge || e->type == NL_TREE_DIR || r->n_files == FILES_MAX) {
         return NULL;
@@ -170,8 +162,7 @@ static const char *check_name_is_free(struct nl_tree_request *r, const struct nl
     if (found == NULL) {
         return "out of memory";
     }
-    bool overrides = r->may_override && (!(*found)->is_source || strchr(e->name, '/') != NULL);
-    return overrides || (*found)->version == version
+    return (*found)->version == version
                ? NULL
                : "another source has the same name in the target; copy them separately";
 }
@@ -183,18 +174,16 @@ const char *nl_tree_request_check(struct nl_tree_request *r, const struct nl_tre
     const char *problem = NULL;
     if (strchr(e->name, '/') == NULL) {
         problem = check_top_level(r, e);
-    } else if (r->folder == NULL || !is_inside_folder(e->name, r->folder)) {
+    } else if (r->folder == NULL || !nl_text_is_below(e->name, r->folder)) {
         problem = NOT_REQUESTED;
     }
     return problem != NULL ? problem : check_name_is_free(r, e);
 }
 
-struct nl_tree_request *nl_tree_request_new(const char *const *paths, size_t n, bool single,
-                                            bool may_override) {
+struct nl_tree_request *nl_tree_request_new(const char *const *paths, size_t n, bool single) {
     struct nl_tree_request *r = calloc(1, sizeof *r);
     if (r != NULL) {
         *r = (struct nl_tree_request){.paths = paths, .n_paths = n, .single = single};
-        r->may_override = may_override && n > 1;
         r->may_merge = n > 1 || (n == 1 && nl_tree_path_is_pattern(paths[0]));
     }
     return r;

@@ -12,10 +12,8 @@ enum { NL_TREE_REQUEST_NAMES_MAX = 1000000 };  // the limit on top-level entries
 struct nl_tree_request;
 
 // Creates a checker for these paths, which are borrowed and follow the rules in path.h. `single`
-// means that the target is not a directory. `may_override` allows a file in one of several sources
-// to replace an earlier one. Returns NULL if memory runs out.
-struct nl_tree_request *nl_tree_request_new(const char *const *paths, size_t n, bool single,
-                                            bool may_override);
+// means that the target is not a directory. Returns NULL if memory runs out.
+struct nl_tree_request *nl_tree_request_new(const char *const *paths, size_t n, bool single);
 void nl_tree_request_free(struct nl_tree_request *request);  // NULL is allowed
 
 // Call it for each entry in order. Returns NULL if the entry may be written, else the reason.

@@ -310,7 +310,7 @@ static int start_request(struct nl_tree_sink *s) {
     s->request = NULL;
     if (o->requested != NULL) {
         bool single = s->target.as != NULL || o->out_fd >= 0;
-        s->request = nl_tree_request_new(o->requested, o->n_requested, single, o->may_override);
+        s->request = nl_tree_request_new(o->requested, o->n_requested, single);
     }
     return o->requested == NULL || s->request != NULL ? NL_OK : nl_sink_fail(s, "out of memory");
 }

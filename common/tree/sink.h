@@ -23,7 +23,6 @@ struct nl_tree_sink_options {
     const char *const *requested;
     size_t n_requested;
     const struct nl_tree_excludes *excludes;  // borrowed, or NULL; the sender must leave these out
-    bool may_override;                        // see request.h
     bool many;      // there are several sources, so the target must be a directory
     bool preserve;  // copy the mode (including setuid), owner and times
     bool set_mode;  // give files `mode`

@@ -9,6 +9,7 @@
 
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
+#include "common/base/io.h"
 #include "common/tree/existing.h"
 #include "common/tree/sink_internal.h"
 
@@ -29,14 +30,10 @@ static const uint8_t zeros[65536];
 
 static ssize_t read_chunk(struct nl_tree_sink *s, int fd, uint64_t offset, uint64_t end) {
     size_t want = end - offset < PIECE ? (size_t)(end - offset) : PIECE;
-    ssize_t n;
     if (s->piece == NULL && (s->piece = malloc(PIECE)) == NULL) {
         return -1;
     }
-    do {
-        n = pread(fd, s->piece, want, (off_t)offset);
-    } while (n < 0 && errno == EINTR);
-    return n;
+    return TEMP_FAILURE_RETRY(pread(fd, s->piece, want, (off_t)offset));
 }
 
 static int call_busy_callback(struct nl_tree_sink *s) {
@@ -262,13 +259,12 @@ int nl_sink_write_bytes(struct nl_tree_sink *s, const uint8_t *data, size_t len)
         return NL_OK;
     }
     nl_sha256_update(f->hash, data, len);
-    for (size_t done = 0; done < len && !s->options.dry_run;) {
-        ssize_t n = to_fd ? write(s->options.out_fd, data + done, len - done)
-                          : pwrite(f->fd, data + done, len - done, (off_t)(f->offset + done));
-        if (n < 0 && errno != EINTR) {
+    if (!s->options.dry_run) {
+        bool written = to_fd ? nl_write_all(s->options.out_fd, data, len)
+                             : nl_pwrite_all(f->fd, data, len, (off_t)f->offset);
+        if (!written) {
             return nl_sink_fail_entry(s, nl_sink_describe(s, errno));
         }
-        done += n > 0 ? (size_t)n : 0;
     }
     if (f->fd >= 0 && (f->offset + len) / WRITE_BEHIND != f->offset / WRITE_BEHIND) {
         sync_file_range(f->fd, 0, (off_t)(f->offset + len), SYNC_FILE_RANGE_WRITE);

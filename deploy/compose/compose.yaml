@@ -138,7 +138,7 @@ services:
             [ ! -e "$$dir/agent.conf" ] || continue
             nodelink status --wait quorum --timeout 5m >/dev/null
             new=$$(mktemp "$$dir/join.token.XXXXXX")
-            # A new cluster creates no token until its last node has started.
+            # The request can fail if the starting nodes change their leader.
             attempts=0
             until nodelink agent join-token --label role=web >"$$new"; do
                 [ $$((attempts += 1)) -lt 150 ] || exit 1

@@ -258,7 +258,6 @@ static void on_chunk(struct nl_agent_reader *r, const Nodelink__V1__TaskResponse
         nl_window_open(&r->window, &r->readers->session->server->windows, 0, NL_OUTPUT_WINDOW);
     }
     r->received += len;
-    r->base.now = frame->now;
     if (deliver(r, NL_STDOUT, frame->stdout_offset, shell->stdout)) {
         deliver(r, NL_STDERR, frame->stderr_offset, shell->stderr);
     }

@@ -56,7 +56,7 @@ static void record_call(const struct nl_server *server, Nodelink__V1__AgentMachi
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     command.body_case = NODELINK__V1__COMMAND__BODY_AGENT_MACHINE;
     command.agent_machine = m;
-    if (nl_cluster_rules(server->cluster, NULL) >= NL_FEATURE_IDENTITY) {
+    if (nl_state_is_supported(nl_cluster_state(server->cluster))) {
         (void)nl_cluster_propose(server->cluster, &command, PROPOSE_TIMEOUT_MS, on_recorded, NULL);
     }
 }

@@ -35,10 +35,10 @@ struct nl_output_request {
     const char *task_id;
     uint32_t attempt;
     uint64_t offset[2];
-    bool now;            // read only existing output; an older agent or node keeps following
+    bool now;            // read only existing output
     bool discard;        // the task is private, so the agent deletes output once it is read
     bool reads_secrets;  // as in OutputOpen
-    bool report_close;   // call on_stdout_closed; an older agent or node never does
+    bool report_close;   // call on_stdout_closed; an outdated agent may never do so
     bool acks;           // the client acknowledges output, and has done so up to `acked`
     uint64_t acked[2];
     uint32_t within_ms;  // a reader via another node ends as BROKEN after this time; 0: never
@@ -65,7 +65,6 @@ struct nl_output_reader {
     struct nl_figures *figures;
     uint64_t *open;           // the count of open readers; decremented when this one is freed
     bool delivering, closed;  // a callback is running; free the reader after it returns
-    bool now;                 // the source will stop at the current end and report NL_OUTPUT_NOW
 };
 
 // ---- for the kinds of readers ----

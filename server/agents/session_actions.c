@@ -101,6 +101,7 @@ static bool next_register(struct nl_session_core *core, const struct nl_state *s
         r->facts = hello->facts;
         r->machine = hello->machine;
         r->sealing_certificate = hello->sealing_certificate;
+        core->registered_early = !nl_state_is_supported(state) && core->outdated[0] == '\0';
     }
     a->command.body_case = NODELINK__V1__COMMAND__BODY_AGENT_REGISTER;
     a->command.agent_register = r;
@@ -168,7 +169,6 @@ static void fill_pong(struct nl_session_core *core, uint64_t now_ms, struct nl_s
     a->frame.pong = &a->body.pong;
 }
 
-// Earlier agents pass over every Pong, whatever is in it.
 static void fill_servers(struct nl_session_core *core, struct nl_session_action *a) {
     begin_send(core, a, NL_SESSION_SERVERS, "", 0);
     nodelink__v1__pong__init(&a->body.pong);
@@ -420,7 +420,7 @@ static bool may_send(struct nl_session_core *core, uint64_t now_ms, const struct
         return false;
     }
     char unusable[SESSION_CONTEXT_WHY];
-    if (why == NULL && !session_context_ok(core, state, task, unusable)) {
+    if (why == NULL && !session_context_ok(state, task, unusable)) {
         withhold_task(core, now_ms, task, unusable);
         return false;
     }
@@ -536,7 +536,7 @@ static bool fill_run(struct nl_session_core *core, uint64_t now_ms, const struct
             options->keep_failed_ms = *core->config.keep_failed_ms;
         }
         options->record = core->config.record_sessions != NULL && *core->config.record_sessions;
-        options->health_check = nl_task_is_check(task->id, spec);  // older agents ignore it
+        options->health_check = nl_task_is_check(task->id, spec);
         options->hangs_up = nl_task_hangs_up(spec);
         options->start_within_ms = left_of(core, now_ms, nl_task_start_deadline_ms(task));
         options->finish_within_ms = left_of(core, now_ms, nl_task_finish_deadline_ms(task));
@@ -586,6 +586,10 @@ bool nl_session_core_next(struct nl_session_core *core, uint64_t now_ms,
                           const struct nl_state *state, struct nl_session_action *ret) {
     if (core->state == NL_SESSION_STANDBY) {
         return next_standby(core, now_ms, state, ret);
+    }
+    if (core->state == NL_SESSION_ACTIVE && core->registered_early &&
+        nl_state_is_supported(state)) {
+        session_close(core, NL_RPC_UNAVAILABLE, "the cluster was upgraded; register again");
     }
     if (core->state == NL_SESSION_ACTIVE && core->reconcile_due) {
         core->reconcile_due = core->check_due = false;

@@ -6,7 +6,6 @@
 #include "cluster/state/runs/guards.h"
 #include "common/proto/context_env.h"
 #include "common/proto/runs.h"
-#include "common/proto/task_features.h"
 #include "server/agents/session_slots.h"
 #include "server/jobs/saved_job.h"
 
@@ -144,34 +143,20 @@ static struct session_context *collect(const struct nl_state *state, const struc
 
 // ---- sending them ------------------------------------------------------------
 
-bool session_takes_context_env(const struct nl_session_core *core) {
-    Spec needs_shells = NODELINK__V1__TASK_SPEC__INIT;
-    needs_shells.login = true;
-    return nl_task_unsupported_by_agent(&needs_shells, core->features) == NULL;
+// A task with secrets gets the variables in a separate field.
+static bool has_room(const struct session_context *c) {
+    return c->spec->secrets != NULL || c->spec->n_env + c->n <= SESSION_ENV_MAX;
 }
 
-// Returns why the agent cannot receive the variables with this task, or NULL.
-static const char *find_obstacle(const struct nl_session_core *core,
-                                 const struct session_context *c) {
-    if (c->spec->secrets == NULL) {
-        return c->spec->n_env + c->n > SESSION_ENV_MAX ? "the task has too many variables" : NULL;
-    }
-    return !session_takes_context_env(core)
-               ? "the agent's version cannot combine it with secrets; upgrade the agent"
-               : NULL;
-}
-
-static bool explain_unusable(const struct nl_session_core *core, const struct session_context *c,
-                             char why[SESSION_CONTEXT_WHY]) {
-    const char *obstacle = find_obstacle(core, c);
+static bool explain_unusable(const struct session_context *c, char why[SESSION_CONTEXT_WHY]) {
     for (struct nl_context_use use = {.spec = c->spec}; nl_context_next_use(&use);) {
         for (size_t i = 0; i < c->n; i++) {
-            if ((c->ambiguous[i] || obstacle != NULL) &&
+            if ((c->ambiguous[i] || !has_room(c)) &&
                 nl_env_value(&c->entries[i], 1, use.name) != NULL) {
                 snprintf(why, SESSION_CONTEXT_WHY, "the command uses %s, but %s", use.name,
                          c->ambiguous[i]
                              ? "two keys with different values have that name; rename one of them"
-                             : obstacle);
+                             : "the task has too many variables");
                 return true;
             }
         }
@@ -194,14 +179,14 @@ static bool explain_missing(const struct session_context *c, char why[SESSION_CO
     return true;
 }
 
-bool session_context_ok(const struct nl_session_core *core, const struct nl_state *state,
-                        const struct nl_task *task, char why[SESSION_CONTEXT_WHY]) {
+bool session_context_ok(const struct nl_state *state, const struct nl_task *task,
+                        char why[SESSION_CONTEXT_WHY]) {
     if (!nl_context_is_used(task->spec)) {
         return true;
     }
     struct session_context *c = collect(state, task);
     snprintf(why, SESSION_CONTEXT_WHY, "the agent's node is out of memory");
-    bool ok = c != NULL && !explain_unusable(core, c, why) && !explain_missing(c, why);
+    bool ok = c != NULL && !explain_unusable(c, why) && !explain_missing(c, why);
     session_context_free(c);
     return ok;
 }
@@ -233,7 +218,7 @@ bool session_add_context(struct nl_session_core *core, const struct nl_state *st
     }
     // Every agent and supervisor understands the plain environment. Sealed secrets are bound to it,
     // so a task with secrets needs the separate field.
-    if (ok && c->n > 0 && find_obstacle(core, c) == NULL) {
+    if (ok && c->n > 0 && has_room(c)) {
         if (task->spec->secrets != NULL) {
             options->context_env = c->entries;
             options->n_context_env = c->n;

@@ -6,12 +6,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <utlist.h>
 
 #include "cluster/state/rights.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
-#include "common/proto/facts.h"
+#include "common/proto/outdated.h"
 #include "common/proto/stored_input.h"
 #include "common/proto/task_features.h"
 #include "server/agents/session_beats.h"
@@ -73,6 +74,7 @@ void nl_session_core_free(struct nl_session_core *core) {
     free(core->move_to);
     free(core->why);
     free(core->scratch);
+    free(core->unfit);
     session_context_free(core->context);
     free(core->env);
     free(core);
@@ -227,14 +229,38 @@ void session_give_up(struct nl_session_core *core, uint64_t now_ms, const struct
     }
 }
 
+// Returns why this agent must not get the task, or NULL.
+static const char *explain_unsupported(struct nl_session_core *core,
+                                       const Nodelink__V1__TaskSpec *spec) {
+    const char *id = core->config.agent_id;
+    const char *missing = nl_task_undeclared_feature(spec, core->features);
+    bool outdated = core->outdated[0] != '\0';
+    char text[NL_STATE_ID_MAX + 200];
+    if (outdated && nl_task_kind_of_spec(spec) == NL_TASK_KIND_OTHER) {
+        snprintf(text, sizeof text,
+                 "agent %s runs %s, which accepts only plain commands; run nodelink agent upgrade",
+                 id, core->outdated);
+    } else if (missing == nullptr) {
+        return nullptr;
+    } else if (outdated) {
+        snprintf(text, sizeof text,
+                 "agent %s runs an early build of %s, which cannot receive files; use nodelink run "
+                 "to download and install the new package there",
+                 id, core->outdated);
+    } else {
+        snprintf(text, sizeof text, "the agent's version does not support %s: upgrade the agent",
+                 missing);
+    }
+    free(core->unfit);
+    core->unfit = strdup(text);
+    return core->unfit != nullptr ? core->unfit : "the agent does not support this task";
+}
+
 const char *session_unfit(struct nl_session_core *core, uint64_t now_ms,
                           const struct nl_task *task) {
-    const struct nl_task_feature *missing =
-        nl_task_unsupported_by_agent(task->spec, core->features);
-    if (missing != NULL) {
-        snprintf(core->unfit, sizeof core->unfit,
-                 "the agent's version does not support %s: upgrade the agent", missing->what);
-        return core->unfit;
+    const char *unsupported = explain_unsupported(core, task->spec);
+    if (unsupported != nullptr) {
+        return unsupported;
     }
     uint64_t wall = (uint64_t)((int64_t)now_ms + core->wall_ahead_ms);
     uint64_t start = nl_task_start_deadline_ms(task), finish = nl_task_finish_deadline_ms(task);
@@ -536,18 +562,6 @@ bool nl_session_core_movable(const struct nl_session_core *core) {
     return core->state == NL_SESSION_ACTIVE && core->config.extended && !core->draining;
 }
 
-bool nl_session_core_unsaid(const struct nl_session_core *core, const struct nl_state *state) {
-    const struct nl_agent *agent = nl_state_agent(state, core->config.agent_id);
-    return agent != NULL && agent->epoch == core->epoch &&
-           ((core->takes_secrets && agent->sealing_certificate == NULL) ||
-            (core->has_sh && nl_state_has(state, NL_FEATURE_SHELLS) && agent->facts != NULL &&
-             agent->facts->sh[0] == '\0') ||
-            (core->has_status && nl_state_stores_agent_status(state) && agent->facts != NULL &&
-             !nl_facts_have_status(agent->facts)) ||
-            (nl_state_is_safe(state) && ((core->has_boot_id && agent->host_boot_id == NULL) ||
-                                         (core->has_facts && agent->facts == NULL))));
-}
-
 uint32_t nl_session_core_untracked(const struct nl_session_core *core, nl_untracked_cb each,
                                    void *user) {
     uint32_t n = 0;
@@ -564,10 +578,6 @@ bool nl_session_core_idle(const struct nl_session_core *core) {
     return core->busy == 0 && core->n_finishing == 0;
 }
 
-static uint64_t min_u64(uint64_t a, uint64_t b) {
-    return a < b ? a : b;
-}
-
 static uint64_t proposals_deadline(const struct nl_session_core *core) {
     if (core->in_flight >= SESSION_IN_FLIGHT_MAX) {
         return UINT64_MAX;
@@ -575,7 +585,7 @@ static uint64_t proposals_deadline(const struct nl_session_core *core) {
     uint64_t at = core->finishes != NULL ? core->resume_at_ms : UINT64_MAX;
     if (core->starts != NULL && core->state == NL_SESSION_ACTIVE) {
         uint64_t start = core->starts->start_at_ms;
-        at = min_u64(at, start > core->resume_at_ms ? start : core->resume_at_ms);
+        at = MIN(at, start > core->resume_at_ms ? start : core->resume_at_ms);
     }
     return at;
 }
@@ -583,20 +593,20 @@ static uint64_t proposals_deadline(const struct nl_session_core *core) {
 uint64_t nl_session_core_deadline(const struct nl_session_core *core) {
     uint64_t at = proposals_deadline(core);
     if (core->state == NL_SESSION_STANDBY) {
-        at = min_u64(at, core->heard_at_ms + SESSION_STANDBY_SILENCE_MS);
+        at = MIN(at, core->heard_at_ms + SESSION_STANDBY_SILENCE_MS);
     }
     if (core->state == NL_SESSION_HELLO) {
-        at = min_u64(at, core->entered_at_ms + SESSION_HELLO_LIMIT_MS);
+        at = MIN(at, core->entered_at_ms + SESSION_HELLO_LIMIT_MS);
     }
     if (core->state == NL_SESSION_ACTIVE) {
-        at = min_u64(at, min_u64(core->close_at_ms, core->timeout_at_ms));
-        at = min_u64(at, min_u64(core->expire_at_ms, core->doubt.again_at_ms));
+        at = MIN(at, MIN(core->close_at_ms, core->timeout_at_ms));
+        at = MIN(at, MIN(core->expire_at_ms, core->doubt.again_at_ms));
         if (core->config.extended) {
-            at = min_u64(at, session_beats_deadline(core));
+            at = MIN(at, session_beats_deadline(core));
         }
     }
     if (core->gone && core->finishes != NULL) {
-        at = min_u64(at, core->gone_at_ms + SESSION_LINGER_MS);
+        at = MIN(at, core->gone_at_ms + SESSION_LINGER_MS);
     }
     return at;
 }

@@ -226,9 +226,6 @@ bool nl_session_core_is_current(const struct nl_session_core *core, const struct
 // Returns why the agent could not create a process, or NULL if it has run a task since or that was
 // over ten minutes ago. Borrowed until the next step.
 const char *nl_session_core_fork_error(const struct nl_session_core *core, uint64_t now_ms);
-// The state lacks what this agent said of itself: it came when not all nodes knew the rules for
-// that.
-bool nl_session_core_unsaid(const struct nl_session_core *core, const struct nl_state *state);
 // How many tasks the agent runs that a restored cluster has no record of. `each` may be NULL.
 typedef void (*nl_untracked_cb)(void *user, const char *task_id, const char *agent_id);
 uint32_t nl_session_core_untracked(const struct nl_session_core *core, nl_untracked_cb each,

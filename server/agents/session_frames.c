@@ -9,6 +9,7 @@
 #include "common/proto/labels.h"
 #include "common/proto/machine.h"
 #include "common/proto/messages.h"
+#include "common/proto/outdated.h"
 #include "common/proto/task_features.h"
 #include "common/tls/seal.h"
 #include "server/agents/session_beats.h"
@@ -76,13 +77,11 @@ static void on_hello(struct nl_session_core *core, const Nodelink__V1__TaskRespo
     core->beats = frame->hello->beats;
     core->slow.supported = core->beats && frame->hello->slow_beats;
     core->features = nl_task_agent_features(frame->hello);
-    core->takes_secrets = frame->hello->sealing_certificate[0] != '\0';
-    core->clears = frame->hello->shells;  // the same release introduced both
-    core->has_boot_id = frame->hello->host_boot_id[0] != '\0';
-    core->has_facts = frame->hello->facts != NULL;
+    if (nl_version_is_outdated(frame->hello->version)) {
+        nl_text_format(core->outdated, sizeof core->outdated, "%.*s",
+                       (int)strcspn(frame->hello->version, "+"), frame->hello->version);
+    }
     core->admin_shells = frame->hello->admin_shells;
-    core->has_sh = core->has_facts && frame->hello->facts->sh[0] != '\0';
-    core->has_status = nl_facts_have_status(frame->hello->facts);
     core->register_due = true;
     core->state = NL_SESSION_REGISTERING;
 }

@@ -15,14 +15,11 @@
 // the task.
 #include "server/agents/session_reconcile.h"
 
+#include <sys/param.h>
 #include <utlist.h>
 
 #include "cluster/state/other_machine.h"
 #include "common/base/err.h"
-
-static uint64_t min_u64(uint64_t a, uint64_t b) {
-    return a < b ? a : b;
-}
 
 static void request_reconcile_ping(struct nl_session_core *core) {
     struct nl_session_reconcile *d = &core->doubt;
@@ -56,7 +53,7 @@ int session_reconcile_add(struct nl_session_core *core, uint64_t now_ms, const s
         if (doubt == SLOT_CANCEL_DECIDES) {
             session_slot_cancel(core, slot);
             core->doubt.again_at_ms =
-                min_u64(core->doubt.again_at_ms, now_ms + SESSION_CANCEL_AGAIN_MS);
+                MIN(core->doubt.again_at_ms, now_ms + SESSION_CANCEL_AGAIN_MS);
         }
         request_reconcile_ping(core);
     }
@@ -161,9 +158,9 @@ void session_reconcile_judge(struct nl_session_core *core, uint64_t now_ms,
     struct slot *slot, *tmp;
     HASH_ITER (hh, core->slots, slot, tmp) {
         if (slot->doubt != SLOT_SURE) {
-            d->again_at_ms =
-                min_u64(d->again_at_ms,
-                        resolve_uncertain_task(core, now_ms, slot, nl_state_task(state, slot->id)));
+            const struct nl_task *task = nl_state_task(state, slot->id);
+            uint64_t at_ms = resolve_uncertain_task(core, now_ms, slot, task);
+            d->again_at_ms = MIN(d->again_at_ms, at_ms);
         }
     }
 }

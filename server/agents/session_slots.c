@@ -144,7 +144,7 @@ int session_slot_clear_earlier(struct nl_session_core *core, const struct nl_tas
     bool ran = task->started_ms != 0 ||
                (result != NULL && result->kind != NODELINK__V1__TASK_RESULT__KIND__CANCELLED &&
                 result->kind != NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED);
-    if (!core->clears || task->attempt < 2 || ran || task->spec->docker != NULL) {
+    if (!core->features.shells || task->attempt < 2 || ran || task->spec->docker != NULL) {
         return NL_OK;
     }
     struct slot *slot = session_slot_get(core, task->id, task->attempt);

@@ -4,6 +4,7 @@
 
 #include <uthash.h>
 
+#include "common/proto/task_features.h"
 #include "common/trace/traceparent.h"
 #include "server/agents/session_core.h"
 
@@ -110,23 +111,19 @@ struct nl_session_core {
     const struct nl_task *scan;             // where the search goes on; valid within one round
     const struct nl_task *sending;          // of the RUN action that is out; valid until its done
     bool register_due, registering, welcome_due, drain_due, pong_due, ping_due, close_due;
-    bool servers_due;   // the nodes are others than the agent was told
-    uint64_t features;  // of tasks, as the agent's Hello declared them
-    char unfit[128];    // the text that session_unfit returned last
-    bool takes_secrets;
-    bool clears;           // the agent understands a cancel with created_ms
-    bool has_boot_id;      // its Hello named the boot id of the host
-    bool has_facts;        // its Hello had host facts
-    bool has_sh;           // those name the host's /bin/sh
-    bool has_status;       // nl_facts_have_status of those
-    bool beats, beat_due;  // the agent takes them: something is to be said every session_beat_ms
-    bool had_orphans;      // a command was left running although its task had ended
-    bool had_untracked;    // at the last reconciliation
-    bool admin_shells;     // as in its Hello
-    bool has_terminals;    // false: none of the agent's tasks has a terminal
-    bool overtakes;        // `sending` passes the tasks that wait for capacity
-    bool waits_due;        // the waits in the state may be out of date
-    uint32_t queued;       // tasks that waited for capacity when the waits were last compared
+    bool servers_due;  // the nodes are others than the agent was told
+    struct nl_agent_features features;
+    char outdated[16];      // the start of an outdated agent's version; else empty
+    char *unfit;            // owned or NULL; the text that session_unfit returned last
+    bool registered_early;  // below feature version 19, which stores only a part of its Hello
+    bool beats, beat_due;   // the agent takes them: something is to be said every session_beat_ms
+    bool had_orphans;       // a command was left running although its task had ended
+    bool had_untracked;     // at the last reconciliation
+    bool admin_shells;      // as in its Hello
+    bool has_terminals;     // false: none of the agent's tasks has a terminal
+    bool overtakes;         // `sending` passes the tasks that wait for capacity
+    bool waits_due;         // the waits in the state may be out of date
+    uint32_t queued;        // tasks that waited for capacity when the waits were last compared
     uint64_t queued_since_ms;  // state time of the oldest of them
     bool check_due, reconcile_due, pump_due, sweep_due, blocked, draining, pinged, gone;
     struct nl_session_reconcile doubt;
@@ -193,11 +190,9 @@ bool session_add_trace(struct nl_session_core *core, const struct nl_task *task,
 bool session_add_shell_trace(struct nl_session_core *core, const struct nl_task *task,
                              Nodelink__V1__ShellExecute *shell,
                              Nodelink__V1__ShellOptions *options);
-// Returns whether the agent knows ShellOptions.context_env (session_context.c).
-bool session_takes_context_env(const struct nl_session_core *core);
 // Returns whether the command can get every label and parameter that it uses (session_context.c).
-bool session_context_ok(const struct nl_session_core *core, const struct nl_state *state,
-                        const struct nl_task *task, char why[SESSION_CONTEXT_WHY]);
+bool session_context_ok(const struct nl_state *state, const struct nl_task *task,
+                        char why[SESSION_CONTEXT_WHY]);
 // Adds those variables to `shell` or `options`. False: no memory, and the stream is over.
 bool session_add_context(struct nl_session_core *core, const struct nl_state *state,
                          const struct nl_task *task, Nodelink__V1__ShellExecute *shell,

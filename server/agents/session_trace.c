@@ -61,9 +61,8 @@ bool session_add_shell_trace(struct nl_session_core *core, const struct nl_task 
     if (task->spec->secrets == NULL) {
         return session_add_trace(core, task, &shell->n_env, &shell->env);
     }
-    // Sealed secrets are bound to the plain environment, so it must not change. An agent that lacks
-    // the separate field runs the task without a trace context.
-    if (!session_takes_context_env(core) || has_variable(shell->env, shell->n_env, NAME)) {
+    // Sealed secrets are bound to the plain environment, so it must not change.
+    if (has_variable(shell->env, shell->n_env, NAME)) {
         return true;
     }
     return session_add_trace(core, task, &options->n_context_env, &options->context_env);

@@ -43,7 +43,7 @@ static size_t report_agent(struct nl_wait_reports *reports, struct nl_session *s
 void nl_wait_reports_tick(struct nl_wait_reports *reports, struct nl_server *server,
                           uint64_t now_ms) {
     if (reports->in_flight > 0 || now_ms < reports->next_ms ||
-        nl_cluster_rules(server->cluster, NULL) < NL_FEATURE_TASK_WAITS) {
+        !nl_state_is_supported(nl_cluster_state(server->cluster))) {
         return;
     }
     reports->next_ms = now_ms + ROUND_MS;

@@ -11,6 +11,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/io.h"
 #include "server/auth/audit_internal.h"
 
 // The position file is padded to POSITION_SIZE bytes, so that it can be overwritten in place.
@@ -51,17 +52,6 @@ void nl_audit_paths_close(struct nl_audit_paths *paths) {
 
 static uint64_t modified_ms(const struct stat *st) {
     return (uint64_t)st->st_mtim.tv_sec * 1000 + (uint64_t)st->st_mtim.tv_nsec / 1000000;
-}
-
-static int write_all(int fd, const void *data, size_t len) {
-    for (size_t done = 0; done < len;) {
-        ssize_t n = write(fd, (const char *)data + done, len - done);
-        if (n < 0 && errno != EINTR) {
-            return errno;
-        }
-        done += n > 0 ? (size_t)n : 0;
-    }
-    return 0;
 }
 
 // ---- the position ------------------------------------------------------------
@@ -153,7 +143,7 @@ static int store_position(const char *path, const struct nl_audit_position *p) {
     if (fd < 0) {
         return errno;
     }
-    int error = write_all(fd, text, sizeof text);
+    int error = nl_write_all(fd, text, sizeof text) ? 0 : errno;
     close(fd);
     return error;
 }
@@ -165,8 +155,8 @@ static int store_position(const char *path, const struct nl_audit_position *p) {
 static int terminate_partial_line(int fd) {
     char last = '\n';
     off_t size = lseek(fd, 0, SEEK_END);
-    return size > 0 && pread(fd, &last, 1, size - 1) == 1 && last != '\n' ? write_all(fd, "\n", 1)
-                                                                          : 0;
+    bool partial = size > 0 && pread(fd, &last, 1, size - 1) == 1 && last != '\n';
+    return !partial || nl_write_all(fd, "\n", 1) ? 0 : errno;
 }
 
 // Appends the batch's lines of one kind. The file is rotated when it would exceed half of that
@@ -195,7 +185,9 @@ static int append_and_rotate(const struct nl_audit_paths *paths, struct nl_audit
         return errno;
     }
     int error = terminate_partial_line(fd);
-    error = error == 0 ? write_all(fd, lines->data + skip, lines->len - skip) : error;
+    if (error == 0 && !nl_write_all(fd, lines->data + skip, lines->len - skip)) {
+        error = errno;
+    }
     close(fd);
     return error;
 }

@@ -444,7 +444,6 @@ const char *nl_auth_client_token(struct nl_server *server, const char *token, co
     }
     if (token == NULL) {
         log_rejected_client(server, peer, method, "no token");
-        // Released clients match the first two words.
         return "no token: send authorization: Bearer TOKEN";
     }
     return nl_auth_client_unknown(server, ret_who, peer, method);

@@ -160,8 +160,7 @@ static bool parse_jwk(const json_t *jwk, struct key *ret) {
     return ret->key != NULL;
 }
 
-// Parses the JSON text of a key set, which may have a byte order mark or be in UTF-16. Returns NULL
-// if the text is not JSON.
+// Returns NULL if the text of the key set is not JSON.
 static json_t *parse_key_set(const char *json, size_t len) {
     char *copy = calloc(1, len + 1), *text = NULL;
     if (copy != NULL && len > 0) {

@@ -6,7 +6,7 @@
 #include "cluster/cluster.h"
 
 enum nl_admission {
-    NL_ADMISSION_UNREPORTED,  // the node is of an older version, or cannot reach systemd
+    NL_ADMISSION_UNREPORTED,  // the node has not reported yet, or cannot reach systemd
     NL_ADMISSION_JOINING,     // a majority answers, so a decision is to be expected
     NL_ADMISSION_WAITING,     // too few nodes answer
     NL_ADMISSION_REFUSED,     // no node answers, and at least one rejects this node's credentials

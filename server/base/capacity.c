@@ -1,12 +1,9 @@
 #include "server/base/capacity.h"
 
+#include <sys/param.h>
 #include <sys/resource.h>
 
 enum { FILES_RESERVED = 1024 };
-
-static uint64_t min_u64(uint64_t a, uint64_t b) {
-    return a < b ? a : b;
-}
 
 struct nl_capacity nl_capacity_of(const struct nl_settings *settings) {
     struct rlimit limit;
@@ -16,11 +13,11 @@ struct nl_capacity nl_capacity_of(const struct nl_settings *settings) {
         .http_connections = settings->http_connections_max,
         .agents = settings->agents_max,
     };
-    uint64_t usable = c.open_files - min_u64(FILES_RESERVED, c.open_files / 4);
+    uint64_t usable = c.open_files - MIN(FILES_RESERVED, c.open_files / 4);
     if (c.grpc_connections + c.http_connections > usable) {
-        c.http_connections = min_u64(c.http_connections, c.open_files / 4);
-        c.grpc_connections = min_u64(c.grpc_connections, usable - c.http_connections);
-        c.agents = min_u64(c.agents, c.grpc_connections - c.grpc_connections / 8);
+        c.http_connections = MIN(c.http_connections, c.open_files / 4);
+        c.grpc_connections = MIN(c.grpc_connections, usable - c.http_connections);
+        c.agents = MIN(c.agents, c.grpc_connections - c.grpc_connections / 8);
     }
     return c;
 }

@@ -9,6 +9,7 @@
 #include "common/base/fs.h"
 #include "common/base/log.h"
 #include "common/base/safe_text.h"
+#include "common/base/secret.h"
 #include "common/base/text.h"
 #include "common/config/config_help.h"
 #include "common/net/issuer_entry.h"
@@ -668,8 +669,7 @@ static int check_web_client(const struct nl_settings *s, struct nl_config_error 
     }
     const char *public = s->jwt_public_client_secret;
     bool is_public = public != NULL && strcmp(secret, public) == 0;
-    explicit_bzero(secret, strlen(secret));
-    free(secret);
+    nl_free_secret(secret);
     return is_public ? nl_config_refuse(&s->origins, error, "jwt-public-client-secret",
                                         "would publish the secret of the web UI's client; remove "
                                         "it, or use the secret of a public client")
@@ -784,15 +784,6 @@ void nl_settings_close(struct nl_settings *s) {
 
 // ---- reload ----------------------------------------------------------------
 
-static bool is_reloadable(const char *key) {
-    for (size_t i = 0; reloadable[i] != NULL; i++) {
-        if (strcmp(reloadable[i], key) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static void swap(void *a, void *b, size_t len) {
     char tmp[sizeof(struct nl_config_list)];
     memcpy(tmp, a, len);
@@ -815,7 +806,7 @@ void nl_settings_reload(struct nl_settings *s, struct nl_settings *fresh,
         if (nl_config_value_equal(key->type, ours, theirs)) {
             continue;
         }
-        if (is_reloadable(key->key)) {
+        if (nl_text_is_listed(key->key, reloadable)) {
             swap_field(key->type, ours, theirs);
         } else {
             restart_needed(user, key->key);

@@ -20,12 +20,6 @@ struct watched {
     bool is_read, is_dry_run, recorded;
 };
 
-// Returns the method name without the service path. An internal call has only the name.
-static const char *short_method_name(const struct nl_rpc_call *call) {
-    const char *path = nl_rpc_call_method(call), *slash = strrchr(path, '/');
-    return slash != NULL ? slash + 1 : path;
-}
-
 static bool is_read_only_method(const char *method) {
     return nl_text_starts_with(method, "Get") || nl_text_starts_with(method, "List") ||
            nl_text_starts_with(method, "Watch") || nl_text_starts_with(method, "WhoAmI") ||
@@ -120,7 +114,7 @@ static void describe_request_object(struct watched *w, const char *method,
 void nl_audit_call_begin(struct nl_server *server, struct nl_rpc_call *call,
                          const struct nl_who *who, const ProtobufCMessage *request) {
     const struct nl_audit_args_options options = {.commands = server->settings->audit_commands};
-    const char *method = short_method_name(call);
+    const char *method = basename(nl_rpc_call_method(call));
     // Skip submits, because they are too frequent to observe and they record their own refusals.
     if (request == NULL || !nl_audit_is_on(nl_auth_audit(server->auth)) ||
         is_read_only_method(method) || nl_text_starts_with(method, "Submit") ||
@@ -153,7 +147,7 @@ static void record_authorization(struct watched *w, const struct nl_rpc_call *ca
         snprintf(w->agent, sizeof w->agent, "%s", wish->agent);
     }
     if (wish->what != NULL) {
-        set_command_text(w, short_method_name(call), wish->what);
+        set_command_text(w, basename(nl_rpc_call_method(call)), wish->what);
     }
     struct nl_audit_entry e = make_audit_entry(w, call);
     e.as_user = wish->spec != NULL ? wish->spec->as_user : NULL;
@@ -162,7 +156,8 @@ static void record_authorization(struct watched *w, const struct nl_rpc_call *ca
     w->recorded = w->recorded || why != NULL;
     // Record refusals immediately. Also record ChangeNode now, because a node that removes itself
     // could no longer send its audit line to the other nodes when the call ends.
-    if (why != NULL || (!w->is_read && strcmp(short_method_name(call), "ChangeNode") == 0)) {
+    if (why != NULL ||
+        (!w->is_read && strcmp(basename(nl_rpc_call_method(call)), "ChangeNode") == 0)) {
         nl_audit_note(nl_auth_audit(w->server->auth), &e);
     }
 }
@@ -171,7 +166,7 @@ void nl_audit_call_decided(struct nl_server *server, const struct nl_rpc_call *c
                            const struct nl_who *who, const struct nl_wish *wish, const char *role,
                            const char *why) {
     struct watched *w = find_call_observer(server, call);
-    const char *method = short_method_name(call);
+    const char *method = basename(nl_rpc_call_method(call));
     if (w != NULL) {
         record_authorization(w, call, wish, role, why);
         return;
@@ -210,7 +205,7 @@ bool nl_audit_call_actor(const struct nl_control_op *op, struct nl_who *who,
     ret->role = nl_message_text(op->role[0] == '\0' && w != NULL ? w->role : op->role);
     ret->peer = nl_message_text(nl_rpc_call_peer(op->call));
     ret->request_id = nl_message_text(nl_control_request_id(op->call));
-    ret->method = nl_message_text(short_method_name(op->call));
+    ret->method = nl_message_text(basename(nl_rpc_call_method(op->call)));
     return who->kind != NL_WHO_NODE;
 }
 

@@ -2,7 +2,9 @@
 //
 // A node may lag behind the others, so it catches up before it decides about an unknown token, task
 // or agent. A node that has just started also catches up before it admits a change or denies a
-// permission. Internal calls never wait here.
+// permission. Internal calls do not wait for that.
+//
+// Below the oldest supported feature version, only the methods that complete an upgrade are served.
 #include "server/control/authorize.h"
 
 #include <stdio.h>
@@ -13,6 +15,7 @@
 #include "common/base/text.h"
 #include "common/proto/names.h"
 #include "server/auth/auth.h"
+#include "server/base/feature_version.h"
 #include "server/control/audit_calls.h"
 #include "server/control/input.h"
 #include "server/control/upload.h"
@@ -171,6 +174,17 @@ static void invoke_method(const struct knock *k) {
     }
 }
 
+// The client sends this before a change, such as a cancel, which no limit may delay. It needs no
+// quorum and never waits, so it costs as little as its refusal.
+static bool is_version_check(const ProtobufCMessage *message) {
+    if (message == nullptr || message->descriptor != &nodelink__v1__who_am_irequest__descriptor) {
+        return false;
+    }
+    const Nodelink__V1__WhoAmIRequest *request = (const void *)message;
+    return request->read != nullptr && request->read->stale && request->read->min_index == 0 &&
+           request->verb[0] == '\0';
+}
+
 // Admits the call unless it exceeds a rate limit. `agent_id`: the agent concerned, or NULL.
 static void admit_unless_limited(const struct knock *k, const struct nl_who *who,
                                  const char *agent_id) {
@@ -178,7 +192,7 @@ static void admit_unless_limited(const struct knock *k, const struct nl_who *who
     // An HTTP request for a list counts once, however many pages the node reads for it.
     bool continues = nl_rpc_call_is_local(k->call) &&
                      nl_rpc_call_metadata(k->call, NL_METADATA_CONTINUES) != NULL;
-    if (k->limit == NL_LIMIT_NONE || continues ||
+    if (k->limit == NL_LIMIT_NONE || continues || is_version_check(k->message) ||
         nl_rate_limits_allow(k->server, k->limit, who, NULL, agent_id, &limited)) {
         invoke_method(k);
         return;
@@ -219,18 +233,37 @@ static void handle_missing_object(const struct knock *k, const struct nl_who *wh
     }
 }
 
+static bool method_starts_with(const struct nl_rpc_call *call, const char *const *prefixes) {
+    const char *method = basename(nl_rpc_call_method(call));
+    while (*prefixes != nullptr && strncmp(method, *prefixes, strlen(*prefixes)) != 0) {
+        prefixes++;
+    }
+    return *prefixes != nullptr;
+}
+
 // These methods either catch up by themselves, or are meant to work without a leader.
 static bool works_before_catch_up(const struct nl_rpc_call *call) {
-    static const char *const PREFIXES[] = {"Get",       "List",         "Watch",   "WhoAmI",
-                                           "ReadAudit", "SetLogLevels", "Certify", "Backup"};
-    const char *path = nl_rpc_call_method(call), *slash = strrchr(path, '/');
-    const char *method = slash != NULL ? slash + 1 : path;  // a local call has no service name
-    for (size_t i = 0; i < sizeof PREFIXES / sizeof *PREFIXES; i++) {
-        if (strncmp(method, PREFIXES[i], strlen(PREFIXES[i])) == 0) {
-            return true;
-        }
-    }
-    return false;
+    static const char *const PREFIXES[] = {"Get",     "List",      "Watch",
+                                           "WhoAmI",  "ReadAudit", "SetLogLevels",
+                                           "Certify", "Backup",    nullptr};
+    return method_starts_with(call, PREFIXES);
+}
+
+// Whether the state's feature version is too old for the call. An operator needs the listed methods
+// to find the cause, to take a backup, and to remove a node that does not return.
+static bool needs_upgrade(const struct knock *k) {
+    static const char *const EXEMPT[] = {"GetStatus", "GetMetrics",   "WhoAmI",
+                                         "ReadAudit", "SetLogLevels", "Certify",
+                                         "Backup",    "ChangeNode",   nullptr};
+    return !nl_state_is_supported(nl_cluster_state(k->server->cluster)) &&
+           !method_starts_with(k->call, EXEMPT);
+}
+
+static void refuse_until_upgraded(const struct knock *k) {
+    char text[NL_UPGRADE_REFUSAL_SIZE];
+    nl_figures_reject(&k->server->figures, NL_REJECT_NOT_READY);
+    refuse_call(k, NL_RPC_FAILED_PRECONDITION,
+                nl_feature_version_refusal(k->server->cluster, text));
 }
 
 // Whether the call could get a wrong answer, because this node has not replayed its log yet.
@@ -249,7 +282,7 @@ static bool try_authorize_call(const struct knock *k, bool sure) {
     struct demand demand = {0};
     struct nl_who who;
     nl_auth_caller(k->server, k->call, &who);
-    if (who.kind == NL_WHO_NODE) {
+    if (who.kind == NL_WHO_NODE && !needs_upgrade(k)) {
         invoke_method(k);
         return true;
     }
@@ -264,7 +297,7 @@ static bool try_authorize_call(const struct knock *k, bool sure) {
                            .agent = task != NULL ? task->spec->agent_id : demand.agent_id,
                            .task = task,
                            .what = demand.what};
-    if (!sure && (!known || needs_whole_log(k, &who, &wish))) {
+    if (!sure && (!known || needs_upgrade(k) || needs_whole_log(k, &who, &wish))) {
         return false;
     }
     if (who.kind < NL_WHO_NODE) {
@@ -274,6 +307,10 @@ static bool try_authorize_call(const struct knock *k, bool sure) {
         return true;
     }
     nl_rpc_call_known(k->call);
+    if (needs_upgrade(k)) {
+        refuse_until_upgraded(k);
+        return true;
+    }
     nl_auth_used(k->server, &who);
     nl_audit_call_begin(k->server, k->call, &who, k->message);
     if (!known && demand.verb != NULL) {
@@ -290,11 +327,8 @@ static bool try_authorize_call(const struct knock *k, bool sure) {
 
 // ---- waiting -----------------------------------------------------------------
 
-static void on_caught_up(void *user, int result, uint64_t index, uint64_t term) {
+static void resume_call(struct knock *k, int result) {
     static const struct nl_rpc_handler nothing;
-    struct knock *k = user;
-    (void)index;
-    (void)term;
     k->server->control->operations--;
     if (k->stream != NULL && !k->closed) {
         nl_rpc_call_set_handler(k->call, &nothing, NULL);
@@ -314,6 +348,25 @@ static void on_caught_up(void *user, int result, uint64_t index, uint64_t term) 
     }
     nl_rpc_call_unref(k->call);
     free(k);
+}
+
+static void on_version_adopted(void *user, int result, struct nl_outcome, uint64_t, uint64_t) {
+    resume_call(user, result);
+}
+
+static void on_caught_up(void *user, int result, uint64_t, uint64_t) {
+    struct knock *k = user;
+    struct nl_cluster *cluster = k->server->cluster;
+    // The last node has just reported its version, so there is no reason to refuse the call.
+    if (result == NL_OK && cluster != nullptr && needs_upgrade(k) &&
+        nl_feature_version_is_due(cluster)) {
+        result = nl_feature_version_adopt(cluster, nl_control_timeout_ms(k->call),
+                                          on_version_adopted, k);
+        if (result == NL_OK) {
+            return;
+        }
+    }
+    resume_call(k, result);
 }
 
 static void discard_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {

@@ -16,12 +16,13 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/base/text.h"
+#include "common/proto/feature_version.h"
 #include "common/proto/messages.h"
 #include "common/proto/names.h"
 #include "server/auth/auth.h"
+#include "server/base/feature_version.h"
 #include "server/jobs/work_access.h"
 #include "server/node/forward.h"
-#include "server/node/node_life.h"
 
 enum { REQUEST_ID_MAX = 64, REFUSAL_LINES = 50, REFUSAL_PERIOD_MS = 1000 };
 // A larger one is stored without a trace: with it the state would refuse it (NL_SPEC_MAX).
@@ -125,6 +126,7 @@ void nl_control_header(struct nl_server *server, Nodelink__V1__ReplyHeader *ret)
     ret->index = nl_state_index(nl_cluster_state(server->cluster));
     ret->term = status.term;
     ret->node = server->settings->node_name;
+    ret->rules = NL_STATE_RULES;
 }
 
 uint64_t nl_control_timeout_ms(const struct nl_rpc_call *call) {
@@ -495,34 +497,20 @@ static void write_failed(struct nl_control_op *op, int result) {
     }
 }
 
-bool nl_control_all_know(struct nl_control_op *op, uint32_t rules, const char *what) {
+bool nl_control_all_know(struct nl_control_op *op, uint32_t version) {
     struct nl_server *server = op->control->server;
-    uint64_t id = 0;
-    if (nl_cluster_rules(server->cluster, &id) >= rules) {
+    char text[NL_UPGRADE_REFUSAL_SIZE];
+    assert(version <= NL_STATE_RULES);
+    if (nl_cluster_rules(server->cluster, nullptr) >= version) {
         return true;
     }
-    const struct nl_node *node = nl_state_node(nl_cluster_state(server->cluster), id);
-    nl_figures_reject(&server->figures, NL_REJECT_NOT_READY);
-    // The versions in this node's state may be outdated, including its own.
-    char text[NL_SERVING_TEXT];
-    const char *problem = nl_node_life_problem(server->life, text);
-    if (problem != NULL) {
-        nl_control_op_fail(op, NL_RPC_UNAVAILABLE,
-                           "failed: %s: node %s can't tell yet whether all nodes support %s (%s); "
-                           "nothing was done; try again, or try another node",
-                           op->what, server->settings->node_name, what, problem);
-    } else if (node == NULL) {
-        nl_control_op_fail(op, NL_RPC_FAILED_PRECONDITION,
-                           "%s: %s are not available until node %" PRIu64
-                           " has been up once and reported its version; nothing was done",
-                           op->what, what, id);
-    } else {
-        nl_control_op_fail(op, NL_RPC_FAILED_PRECONDITION,
-                           "%s: node %s (version %s when it was last up) does not support %s; "
-                           "nothing was done. Upgrade that node, then try again",
-                           op->what, nl_message_text(node->name), nl_message_text(node->version),
-                           what);
+    if (!nl_cluster_has_caught_up(server->cluster)) {  // the versions in its state may be outdated
+        write_failed(op, NL_ENOQUORUM);
+        return false;
     }
+    nl_figures_reject(&server->figures, NL_REJECT_NOT_READY);
+    nl_control_op_fail(op, NL_RPC_FAILED_PRECONDITION, "%s",
+                       nl_feature_version_refusal(server->cluster, text));
     return false;
 }
 
@@ -558,6 +546,13 @@ Nodelink__V1__Command nl_control_command(ProtobufCMessage *body) {
 void nl_control_write(struct nl_control_op *op, Nodelink__V1__Command *command) {
     Nodelink__V1__Actor actor;
     struct nl_who who;
+    // Joins and logins do not pass the check in authorize.c. An administrator may need single
+    // sign-on to complete the upgrade, and every node that can follow a safe state supports it.
+    bool signs_on = command->body_case == NODELINK__V1__COMMAND__BODY_SSO_LOGIN &&
+                    nl_state_is_safe(nl_control_state(op));
+    if (!signs_on && !nl_control_all_know(op, NL_FEATURE_VERSION_OLDEST)) {
+        return;
+    }
     command->actor = nl_audit_call_actor(op, &who, &actor) ? &actor : NULL;
     int rv = nl_cluster_propose(op->control->server->cluster, command,
                                 nl_control_timeout_ms(op->call), on_written, op);

@@ -199,12 +199,11 @@ bool nl_control_new_pinned_secret(struct nl_control_op *op, const char *kind, co
 // The addresses that the holder of a join token or an invitation connects to; borrowed.
 char **nl_control_public_addresses(const struct nl_server *server, size_t *ret_n);
 uint64_t nl_control_new_user_id(void);
-// Proposes the end of an agent; then whether it is deleted, else the call is ended (fleet.c).
-void nl_control_delete(struct nl_control_op *op, Nodelink__V1__AgentDelete *m);
+// Whether the agent was deleted. Otherwise it ends the call (fleet.c).
 bool nl_control_deleted(struct nl_control_op *op, const char *agent_id, struct nl_outcome outcome);
-// Do all nodes know these rules (Command.rules)? `what`, in the plural, needs them. False: it is
-// told, and the operation is over.
-bool nl_control_all_know(struct nl_control_op *op, uint32_t rules, const char *what);
+// Whether all nodes support this feature version. False: the failure was reported, and the
+// operation is over. Only a version above NL_FEATURE_VERSION_OLDEST needs this check.
+[[nodiscard]] bool nl_control_all_know(struct nl_control_op *op, uint32_t version);
 
 // Ends the call with a formatted text (cut at 1 KiB).
 void nl_control_fail(struct nl_rpc_call *call, enum nl_rpc_code code, const char *fmt, ...)

@@ -54,13 +54,6 @@ bool nl_control_deleted(struct nl_control_op *op, const char *agent_id, struct n
     return outcome.code == NL_OUTCOME_OK;
 }
 
-void nl_control_delete(struct nl_control_op *op, Nodelink__V1__AgentDelete *m) {
-    Nodelink__V1__Command command = nl_control_command(&m->base);
-    if (nl_control_all_know(op, NL_STATE_RULES_JOIN, "deleted agents")) {
-        nl_control_write(op, &command);
-    }
-}
-
 static void on_agent_deleted(struct nl_control_op *op, struct nl_outcome outcome,
                              Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__DeleteAgentRequest *request = (const void *)op->request;
@@ -81,7 +74,8 @@ void nl_control_delete_agent(struct nl_control_op *op) {
     Nodelink__V1__AgentDelete m = NODELINK__V1__AGENT_DELETE__INIT;
     m.agent_id = request->agent_id;
     m.connected = m.busy = request->force;
-    nl_control_delete(op, &m);
+    Nodelink__V1__Command command = nl_control_command(&m.base);
+    nl_control_write(op, &command);
 }
 
 // ---- labels ------------------------------------------------------------------
@@ -108,8 +102,7 @@ static void on_labels_written(struct nl_control_op *op, struct nl_outcome outcom
 void nl_control_label_agent(struct nl_control_op *op) {
     const Nodelink__V1__LabelAgentRequest *request = (const void *)op->request;
     if (!nl_control_id_ok(op, "agent_id", request->agent_id) ||
-        !nl_control_labels_ok(op, request->labels, request->n_labels) ||
-        !nl_control_all_know(op, NL_STATE_RULES_JOIN, "labels of the cluster")) {
+        !nl_control_labels_ok(op, request->labels, request->n_labels)) {
         return;
     }
     nl_control_op_name(op, "the labels of agent %s", request->agent_id);
@@ -150,9 +143,6 @@ void nl_control_pause_agent(struct nl_control_op *op) {
     if (strlen(request->reason) > REASON_BYTES_MAX) {
         nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT, "reason is longer than %d bytes",
                            REASON_BYTES_MAX);
-        return;
-    }
-    if (!nl_control_all_know(op, NL_STATE_RULES_RUNS, "agents that are paused")) {
         return;
     }
     nl_control_op_name(op, "the pause of agent %s", request->agent_id);
@@ -230,8 +220,7 @@ static void on_accept_written(struct nl_control_op *op, struct nl_outcome outcom
 
 void nl_control_accept_machine(struct nl_control_op *op) {
     const Nodelink__V1__AcceptMachineRequest *request = (const void *)op->request;
-    if (!nl_control_id_ok(op, "agent_id", request->agent_id) ||
-        !nl_control_all_know(op, NL_FEATURE_MACHINES, "checks for cloned hosts")) {
+    if (!nl_control_id_ok(op, "agent_id", request->agent_id)) {
         return;
     }
     nl_control_op_name(op, "the machine of agent %s", request->agent_id);

@@ -227,13 +227,8 @@ static void on_peer_closed(struct nl_rpc_call *call, void *user,
                            const struct nl_rpc_status *status) {
     struct input *i = user;
     i->there = NULL;
-    if (status->code == NL_RPC_UNIMPLEMENTED) {
-        finish_input(i, NL_RPC_FAILED_PRECONDITION,
-                     "the agent's node does not support standard input: upgrade it");
-    } else {
-        finish_input(i, status->code == NL_RPC_UNAVAILABLE ? NL_RPC_ABORTED : status->code,
-                     status->message);
-    }
+    finish_input(i, status->code == NL_RPC_UNAVAILABLE ? NL_RPC_ABORTED : status->code,
+                 status->message);
     nl_rpc_call_unref(call);
 }
 

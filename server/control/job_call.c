@@ -99,7 +99,7 @@ static void fill_in_job_command(struct nl_control_op *op, Nodelink__V1__ReplyHea
             op->call, NL_RPC_INVALID_ARGUMENT,
             "failed: job %s has rollout rules, which a single task cannot follow; continue "
             "a failed run with nodelink run --retry-failed RUN, or start the whole job with "
-            "nodelink job run (since 0.2.0) or POST /v1/runs",
+            "nodelink job run or POST /v1/runs",
             job->name);
         return;
     }

@@ -175,9 +175,7 @@ static void propose_join(struct nl_control_op *op) {
     }
     m.token_sha256 = request->token_sha256;
     Nodelink__V1__Command command = nl_control_command(&m.base);
-    if (nl_control_all_know(op, NL_STATE_RULES_JOIN, "hosts that join")) {
-        nl_control_write(op, &command);
-    }
+    nl_control_write(op, &command);
 }
 
 static void join_despite_lockout(struct nl_control_op *op) {
@@ -293,7 +291,8 @@ static void write_leave(struct nl_control_op *read, Nodelink__V1__ReplyHeader *h
     m.agent_id = op->text;
     m.connected = true;
     m.token_sha256 = (ProtobufCBinaryData){sizeof hash, hash};
-    nl_control_delete(op, &m);
+    Nodelink__V1__Command command = nl_control_command(&m.base);
+    nl_control_write(op, &command);
 }
 
 static void handle_leave(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {

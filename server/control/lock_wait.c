@@ -33,8 +33,7 @@ static bool claims_place(const Request *request) {
 
 static bool has_queue(const struct nl_control_op *op) {
     const Request *request = (const void *)op->request;
-    return request->plan->lock[0] != '\0' &&
-           nl_state_has(nl_control_state(op), NL_FEATURE_LOCK_QUEUE);
+    return request->plan->lock[0] != '\0';
 }
 
 bool nl_lock_must_wait(const struct nl_control_op *op) {
@@ -125,9 +124,7 @@ void nl_lock_stop_waiting(struct nl_control_op *op) {
     }
     nl_auth_caller(op->control->server, op->call, &op->who);
     nl_control_op_name(op, "the end of the wait for a lock");
-    if (nl_control_all_know(op, NL_FEATURE_LOCK_QUEUE, "the queues of locks")) {
-        m.verb = VERB(SUSPEND);
-        op->write_done = on_stopped;
-        propose(op, request->waiter, m);
-    }
+    m.verb = VERB(SUSPEND);
+    op->write_done = on_stopped;
+    propose(op, request->waiter, m);
 }

@@ -53,7 +53,7 @@ struct relay {
     struct nl_chunks chunks;
     uint64_t sent, limit;  // bytes; limit 0: none
     bool opened;
-    bool now;        // as its reader has it
+    bool now;        // as in the request
     bool close_due;  // stdout_closed is to be sent after the chunks
     bool ended;
     struct nl_output_end end;
@@ -139,7 +139,6 @@ static void flush(struct relay *r) {
 static void on_data(void *user, enum nl_stream stream, uint64_t offset, const uint8_t *data,
                     size_t len) {
     struct relay *r = user;
-    r->now = r->reader->now;
     // As it came, where nothing waits before it; else copied until there is room.
     if (r->chunks.head == NULL && len <= NL_OUTPUT_CHUNK_MAX &&
         send_piece(r, stream, offset, data, len)) {
@@ -220,6 +219,7 @@ static void open_reader(struct relay *r, const Nodelink__V1__PeerOutputRequest *
         wanted.acked[NL_STDERR] = request->ack->stderr_offset;
     }
     r->opened = true;
+    r->now = request->now;
     int rv = nl_output_open(r->server->outputs, &wanted, true, &events, r, &r->reader);
     if (rv != NL_OK) {
         refuse(r->call, rv);

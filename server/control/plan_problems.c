@@ -9,6 +9,11 @@
 
 enum { FOLLOW_UP_MS_MAX = 86400000 };
 
+static_assert(NL_PLAN_AGENTS_MAX == NL_STATE_RUN_AGENTS_MAX &&
+                  NL_PLAN_BYTES_MAX == NL_STATE_RUN_BYTES_MAX &&
+                  NL_PLAN_BATCHES_MAX == NL_STATE_RUN_BATCHES_MAX,
+              "clients use the limits of the state machine");
+
 static const char *validate_task_spec(const Nodelink__V1__TaskSpec *spec,
                                       const Nodelink__V1__RunPlan *checks) {
     const char *problem = nl_submit_checked_spec_problem(spec, checks);

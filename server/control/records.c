@@ -11,6 +11,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/proto/messages.h"
+#include "common/proto/outdated.h"
 #include "common/proto/task_times.h"
 #include "server/auth/auth.h"
 #include "server/control/control.h"
@@ -93,7 +94,7 @@ void nl_shown_task_open(const struct nl_state *state, const struct nl_who *who,
     ret->earlier = NULL;
     nl_control_fill_task(state, task, &ret->record);
     ret->record.wait = nl_task_wait(state, task, nl_clock_wall_ms(), &ret->wait);
-    ret->record.reports_waits = nl_state_has(state, NL_FEATURE_TASK_WAITS);
+    ret->record.reports_waits = true;
     nl_notify_job_hide_output(&ret->record, &ret->spec);
     const struct nl_wish wish = {.verb = "output", .agent = task->spec->agent_id, .task = task};
     if (!nl_access_allows(state, who, &wish, NULL, NULL)) {
@@ -124,6 +125,7 @@ void nl_control_fill_agent(const struct nl_server *server, const struct nl_agent
     ret->disconnect_reason = nl_message_text(agent->disconnect_reason);
     ret->paused = nl_message_text(agent->paused);
     ret->version = nl_message_text(agent->version);
+    ret->outdated = nl_version_is_outdated(agent->version);
     ret->labels = nl_agent_labels(agent, &ret->n_labels);
     ret->n_set_labels = agent->n_set_labels;
     ret->set_labels = agent->set_labels;

@@ -78,16 +78,13 @@ static bool authorize_plan(struct nl_control_op *op, const Nodelink__V1__RunPlan
     return true;
 }
 
-bool nl_run_all_know(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, bool extended) {
-    uint32_t version = nl_plan_version(plan);
-    if (extended && version < NL_STATE_RULES_SAFE) {
-        version = NL_STATE_RULES_SAFE;
+bool nl_run_takes_secrets(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan) {
+    for (struct nl_plan_command c = {.plan = plan}; nl_plan_next_command(&c);) {
+        if (!nl_submit_takes_secrets(op, c.spec)) {
+            return false;
+        }
     }
-    bool known = nl_control_all_know(op, version, "these options of runs and schedules");
-    for (struct nl_plan_command c = {.plan = plan}; known && nl_plan_next_command(&c);) {
-        known = nl_submit_all_know(op, c.spec);
-    }
-    return known;
+    return true;
 }
 
 void nl_run_sign(const struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, char *trace,
@@ -328,9 +325,7 @@ static void start_run_creation(struct nl_server *server, struct nl_rpc_call *cal
     } else if (nl_state_run(nl_cluster_state(server->cluster), request->run_id) == NULL &&
                !nl_notify_settings_ok(nl_cluster_state(server->cluster), plan->notify, why)) {
         nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT, "%s", why);
-    } else if (nl_control_all_know(op, NL_STATE_RULES_RUNS, "runs") &&
-               nl_run_all_know(op, plan, strstr(nl_rpc_call_method(call), "Extended") != NULL) &&
-               nl_submit_has_room(op, bytes)) {
+    } else if (nl_run_takes_secrets(op, plan) && nl_submit_has_room(op, bytes)) {
         propose_or_preview(op);
     }
 }
@@ -420,7 +415,7 @@ static int resolve_selector(struct planning *p) {
 static bool retries_job(const struct planning *p) {
     const struct nl_run *retried = nl_state_run(p->state, p->plan.retry_of);
     return p->job != NULL && retried != NULL && p->request.selection[0] == '\0' &&
-           strcmp(retried->plan->spec->job, p->job->name) == 0 && nl_state_has_plans(p->state);
+           strcmp(retried->plan->spec->job, p->job->name) == 0;
 }
 
 static int check_job_retry(struct planning *p) {
@@ -454,8 +449,8 @@ static int find_agents(struct planning *p) {
     return nl_job_check_agents(p->state, &p->who, p->job, p->plan.agents, p->plan.n_agents, p->why);
 }
 
-// Refuses a client that is too old for the plan. It builds a retry from the rules that it knows,
-// and so drops the others. It would also misreport a run whose job has newer rules.
+// Refuses a program whose `client_version` is too low. It builds a retry from the rules
+// that it knows, and so drops the others. It would also misreport a run whose job has newer rules.
 static int check_client_version(struct planning *p) {
     const struct nl_run *retried = nl_state_run(p->state, p->plan.retry_of);
     const Nodelink__V1__RunPlan *made = &p->rollout.made.plan;
@@ -506,9 +501,7 @@ static const char *get_selector_text(const struct planning *p) {
     if (p->request.selection[0] != '\0') {
         return p->request.selection;
     }
-    // An older client lists every match. For a job with steps, it must be told to upgrade instead.
-    const char *listed = p->request.client_version < NL_PLAN_STEPS_VERSION ? "*" : NULL;
-    return p->request.selector != NULL ? p->request.selector->text : listed;
+    return p->request.selector != NULL ? p->request.selector->text : NULL;
 }
 
 static int make_plan(struct planning *p) {
@@ -522,11 +515,7 @@ static int make_plan(struct planning *p) {
         .overwrite_newer = p->request.overwrite_newer,
         .expects_commands = p->request.client_version < NL_PLAN_RESUME_VERSION,
         .keeps_hosts = !p->request.with_plan && p->request.selection[0] == '\0'};
-    // An older client does not mark its default. It must be told to upgrade, not to drop a rule.
-    bool unmarked = nl_job_has_steps(p->job) && p->request.selection[0] == '\0' &&
-                    p->request.client_version < NL_PLAN_STEPS_VERSION;
-    if ((p->request.parallel_is_default || unmarked) &&
-        nl_state_has(p->state, NL_FEATURE_RUN_REQUESTS)) {
+    if (p->request.parallel_is_default) {
         p->plan.default_parallel = p->plan.parallel;
         p->plan.parallel = 0;
     }
@@ -806,10 +795,6 @@ static void change_run(struct nl_control_op *op, Nodelink__V1__ReplyHeader *head
     request = (void *)write->request;
     nl_control_op_name(write, "change of run %s", request->run_id);
     write->write_done = on_run_changed;
-    if (request->if_pause != 0 &&
-        !nl_control_all_know(write, NL_FEATURE_NUMBERED_PAUSES, "numbered pauses")) {
-        return;
-    }
     Nodelink__V1__RunChange m = NODELINK__V1__RUN_CHANGE__INIT;
     m.run_id = request->run_id;
     m.verb = request->verb;

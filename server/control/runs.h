@@ -21,9 +21,8 @@ const char *nl_run_hook_on(const Nodelink__V1__RunPlan *plan, const char *agent)
 #define NL_RUN_NO_CHECK                                                                  \
     "failed: no agent is called %s, for %s; nothing was done; choose another host with " \
     "--check-on or --hooks-on (for a saved job or step, in nodelink job edit)"
-// Whether all nodes support the plan's features. `extended` requires at least feature version 15.
-// On failure, fails the call, ends the operation and returns false.
-bool nl_run_all_know(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, bool extended);
+// Applies nl_submit_takes_secrets to each command of the plan.
+bool nl_run_takes_secrets(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan);
 // Copies the plan for storage, with the caller as submitter. Borrows from `plan` and `op`.
 void nl_run_sign(const struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, char *trace,
                  struct nl_plan_copy *ret);

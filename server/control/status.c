@@ -13,6 +13,7 @@
 #include "common/base/text.h"
 #include "common/proto/facts.h"
 #include "common/proto/messages.h"
+#include "common/proto/outdated.h"
 #include "common/proto/runs.h"
 #include "common/rpc/library.h"
 #include "common/tls/tls_files.h"
@@ -202,7 +203,7 @@ static void fill_file_problems(struct nl_server *server, bool is_admin, struct n
 }
 
 struct troubled {
-    char *disk_low[TROUBLED_MAX], *config_error[TROUBLED_MAX];
+    char *disk_low[TROUBLED_MAX], *config_error[TROUBLED_MAX], *outdated[TROUBLED_MAX];
     Nodelink__V1__Label disk_errors[TROUBLED_MAX], *disk_error_pointers[TROUBLED_MAX];
     Nodelink__V1__Label config_errors[NL_CONFIG_PROBLEMS * TROUBLED_MAX];
     Nodelink__V1__Label *config_error_pointers[NL_CONFIG_PROBLEMS * TROUBLED_MAX];
@@ -235,7 +236,17 @@ static void fill_troubled(struct nl_server *server, const struct nl_who *who, st
     unsigned named[NL_CONFIG_PROBLEMS] = {0};
     ret->disk_low_agents = ids->disk_low;
     ret->config_error_agents = ids->config_error;
+    ret->outdated_agents = ids->outdated;
     while ((agent = nl_state_troubled_next(state, agent)) != NULL) {
+        bool outdated = nl_version_is_outdated(agent->version);
+        ret->fleet->agents_outdated += outdated;
+        if (outdated && ret->n_outdated_agents < TROUBLED_MAX &&
+            nl_access_shows(state, who, agent->id, NULL)) {
+            ids->outdated[ret->n_outdated_agents++] = nl_message_text(agent->id);
+        }
+        if (agent->facts == NULL) {
+            continue;
+        }
         bool disk_low = agent->facts->disk_low;
         bool config_error = agent->facts->config_error[0] != '\0';
         bool disk_error = agent->facts->disk_error[0] != '\0';

@@ -13,7 +13,6 @@
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/proto/streams.h"
-#include "common/proto/task_features.h"
 #include "common/tls/seal.h"
 #include "server/auth/auth.h"
 #include "server/auth/command_text.h"
@@ -349,9 +348,11 @@ static bool has_room(struct nl_control_op *op) {
            nl_submit_has_room(op, protobuf_c_message_get_packed_size(&request->spec->base));
 }
 
-// An agent of an earlier version would run the command without them.
-static bool takes_secrets(struct nl_control_op *op, const char *agent_id) {
-    const struct nl_agent *agent = nl_state_agent(nl_control_state(op), agent_id);
+bool nl_submit_takes_secrets(struct nl_control_op *op, const Nodelink__V1__TaskSpec *spec) {
+    if (spec->secrets == nullptr) {
+        return true;
+    }
+    const struct nl_agent *agent = nl_state_agent(nl_control_state(op), spec->agent_id);
     if (agent == NULL || agent->sealing_certificate != NULL) {
         return true;
     }
@@ -361,12 +362,6 @@ static bool takes_secrets(struct nl_control_op *op, const char *agent_id) {
                        "and all nodes; the agent gets a key shortly afterwards",
                        op->what);
     return false;
-}
-
-bool nl_submit_all_know(struct nl_control_op *op, const Nodelink__V1__TaskSpec *spec) {
-    const struct nl_task_feature *newest = nl_task_unsupported_by_nodes(spec, 0);
-    return (newest == NULL || nl_control_all_know(op, newest->node_version, newest->what)) &&
-           (spec->secrets == NULL || takes_secrets(op, spec->agent_id));
 }
 
 // The command line enters the Raft log only if the setting asks for it. A line that cannot be the
@@ -534,7 +529,7 @@ void nl_submit_propose(struct nl_control_op *op, const struct nl_who *who) {
     op->write_lost = on_lost;
     nl_control_op_name(op, "task %s on agent %s", request->task_id, request->spec->agent_id);
     if (is_allowed(op, who, &spec) && nl_control_passes_strict(op) && has_room(op) &&
-        nl_submit_all_know(op, request->spec)) {
+        nl_submit_takes_secrets(op, request->spec)) {
         nl_control_write_stamped(op, &command);
     }
 }

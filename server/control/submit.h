@@ -11,10 +11,10 @@ const char *nl_submit_spec_problem(const Nodelink__V1__TaskSpec *spec);
 // The same for a command whose health checks are in `checks`, which may be NULL.
 const char *nl_submit_checked_spec_problem(const Nodelink__V1__TaskSpec *spec,
                                            const Nodelink__V1__RunPlan *checks);
-// Whether requests of so many bytes can be stored, and whether all nodes know what is asked for.
-// Else it is told, and the operation is over.
+// Whether requests of so many bytes can be stored, and whether the agent can open the spec's
+// secrets. Otherwise the failure is reported, and the operation is over.
 bool nl_submit_has_room(struct nl_control_op *op, uint64_t bytes);
-bool nl_submit_all_know(struct nl_control_op *op, const Nodelink__V1__TaskSpec *spec);
+bool nl_submit_takes_secrets(struct nl_control_op *op, const Nodelink__V1__TaskSpec *spec);
 // As nl_access_allows, for doing this on the agent (NULL: on any, "": on all), with what was
 // uploaded for it: that only its own user may use.
 bool nl_submit_allows(const struct nl_server *server, const struct nl_who *who, const char *agent,

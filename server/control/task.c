@@ -418,7 +418,6 @@ static bool cancel_untracked(struct nl_control_op *op) {
     // With leave-orphans, a command can outlive its pruned record.
     bool may_run = server->settings->leave_orphans || nl_state_was_restored(state) ||
                    nl_state_held(state, NULL, NULL) > 0;
-    // Released clients match the words "as untracked" instead.
     nl_rpc_call_set_reason(op->call, may_run ? NL_RPC_REASON_MAYBE_UNTRACKED : NL_RPC_REASON_OTHER);
     nl_control_fail(
         op->call, NL_RPC_NOT_FOUND, "%s: no such task (never submitted, or pruned)%s", op->what,

@@ -77,10 +77,6 @@ static void revoke_tokens(struct nl_control_op *op, bool keep_newest) {
         return;
     }
     op->what = "the agent's tokens";
-    if (keep_newest &&
-        !nl_control_all_know(op, NL_FEATURE_OLD_TOKENS, "revocations of only the old token")) {
-        return;
-    }
     op->write_done = revoke_done;
     Nodelink__V1__AgentTokenRevoke m = NODELINK__V1__AGENT_TOKEN_REVOKE__INIT;
     m.agent_id = request->agent_id;

@@ -288,9 +288,7 @@ static void on_data(void *user, enum nl_stream stream, uint64_t offset, const ui
                     size_t len) {
     struct watch *w = user;
     size_t received = len;
-    w->core.now_comes = w->core.now_comes || w->reader->now;
-    enum nl_watch_chunk verdict =
-        nl_watch_core_chunk(&w->core, nl_clock_mono_ms(), (int)stream, &offset, &data, &len);
+    enum nl_watch_chunk verdict = nl_watch_core_chunk(&w->core, (int)stream, &offset, &data, &len);
     if (verdict == NL_WATCH_NEW && pass_on(w, stream, offset, data, len) == NL_OK) {
         if (received > len && w->reader != NULL) {
             nl_output_credit(w->reader, received - len);
@@ -348,12 +346,9 @@ static void open_source(struct watch *w) {
     static const struct nl_output_events events = {
         .on_data = on_data, .on_stdout_closed = on_stdout_closed, .on_end = on_end};
     const struct nl_output_request request = make_request(w);
-    const struct nl_agent *agent = agent_of(w);
-    // Every agent that reports facts marks the end of its output, so its silence is not the end.
-    w->core.now_comes = agent != NULL && agent->extended && agent->facts != NULL;
     int rv = nl_output_open(server_of(w)->outputs, &request, false, &events, w, &w->reader);
     if (rv == NL_OK) {
-        nl_watch_core_opened(&w->core, nl_clock_mono_ms());
+        nl_watch_core_opened(&w->core);
     } else {
         nl_watch_core_not_opened(&w->core, nl_clock_mono_ms(), rv);
     }
@@ -373,8 +368,7 @@ static void take_tail(struct watch *w, const struct nl_task *task) {
         uint64_t offset = tail.offset[i];
         const uint8_t *data = tail.data[i];
         size_t len = tail.len[i];
-        if (nl_watch_core_chunk(&w->core, nl_clock_mono_ms(), i, &offset, &data, &len) ==
-            NL_WATCH_NEW) {
+        if (nl_watch_core_chunk(&w->core, i, &offset, &data, &len) == NL_WATCH_NEW) {
             rv = nl_chunks_add(&w->chunks, (enum nl_stream)i, offset, data, len);
         }
     }

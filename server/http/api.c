@@ -119,7 +119,6 @@ static const struct nl_http_route routes[] = {
     {"DELETE", "/v1/nodes/{name}", nl_http_nodes_remove, 0},
     {"POST", "/v1/nodes/{name}/lead", nl_http_nodes_lead, 0},
     {"GET", "/", nl_http_page, NL_HTTP_PUBLIC},
-    {"GET", "/views.js", nl_http_views, 0},
     {"GET", "/xterm.js", nl_http_xterm, 0},
     {"GET", "/v1/login", nl_http_login_info, NL_HTTP_PUBLIC},
     {"POST", "/v1/login/invitation", nl_http_login_invitation, NL_HTTP_PUBLIC},

@@ -9,6 +9,7 @@
 
 #include "cluster/state/compact.h"
 #include "common/base/err.h"
+#include "common/base/secret.h"
 #include "common/base/text.h"
 #include "common/json/message.h"
 #include "common/proto/messages.h"
@@ -227,8 +228,7 @@ int nl_http_start_page(struct nl_http_request *request, struct nl_server *server
                           : NL_ENOMEM;
     free(trace);
     free(state);
-    explicit_bzero(bearer, strlen(bearer));
-    free(bearer);
+    nl_free_secret(bearer);
     return rv;
 }
 

@@ -9,7 +9,6 @@
 #include "common/base/text.h"
 #include "common/proto/gap.h"
 #include "common/proto/messages.h"
-#include "common/tree/path.h"
 #include "server/http/call.h"
 #include "server/node/node_life.h"
 
@@ -356,11 +355,6 @@ void nl_copy_task_refuse(const struct nl_copy_task *c, struct nl_http_request *r
                  [NL_TREE_CAUSE_NOT_FOUND] = {"NOT_FOUND", 404},
                  [NL_TREE_CAUSE_DENIED] = {"PERMISSION_DENIED", 403},
                  [NL_TREE_CAUSE_NO_SPACE] = {"RESOURCE_EXHAUSTED", 507}};
-    // Fallback for released agents, and for a task whose program did not start.
-    if (cause == NL_TREE_CAUSE_UNREPORTED) {
-        text = nl_tree_is_flag_refusal(text, strlen(text)) ? NL_TREE_TOO_OLD : text;
-        cause = nl_tree_cause_of_released_agent(text);
-    }
     nl_http_fail(request, KINDS[cause].status, KINDS[cause].code, "", "%s: %s", c->agent, text);
 }
 

@@ -194,7 +194,7 @@ static void on_end(void *user, const struct nl_rpc_status *status) {
     } else if (complete && f->plain == NULL) {
         finish_response(f);
     } else if (!abort_if_response_started(f)) {
-        if (nl_copy_task_succeeded(f->task, f->request, status, NL_TREE_CAUSE_UNREPORTED)) {
+        if (nl_copy_task_succeeded(f->task, f->request, status, NL_TREE_CAUSE_OTHER)) {
             nl_copy_task_refuse(f->task, f->request, NL_TREE_CAUSE_OTHER,
                                 "the file was not received completely");
         }

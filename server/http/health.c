@@ -7,6 +7,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/proto/feature_version.h"
 #include "server/control/control.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
@@ -45,7 +46,8 @@ void nl_health_report(struct nl_http_request *request, void *user) {
         return;
     }
     nl_cluster_status(server->cluster, &status);
-    bool serves = status.leader != 0 && status.quorum && !server->stopping;
+    bool serves = status.leader != 0 && status.quorum && !server->stopping &&
+                  nl_cluster_rules(server->cluster, NULL) >= NL_FEATURE_VERSION_OLDEST;
     int n = snprintf(
         text, sizeof text,
         "{\"status\":\"%s\",\"node\":\"%s\",\"version\":\"%s\",\"role\":\"%s\",\"quorum\":%s,"

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/secret.h"
 #include "common/tls/join_token.h"
 #include "server/http/call.h"
 #include "server/http/spec.h"
@@ -24,8 +25,7 @@ static void send_json(struct nl_http_request *request, json_t *object) {
         return;
     }
     nl_http_reply(request, 200, "application/json", text, strlen(text));
-    explicit_bzero(text, strlen(text));
-    free(text);
+    nl_free_secret(text);
 }
 
 // Checks that the node is running, and applies the rate limit and query validation. Returns false

@@ -91,6 +91,9 @@ static void write_state(struct nl_server *server, struct nl_metrics *m) {
     }
     unsigned disk_low = 0, disk_error = 0, config_error = 0;
     for (const struct nl_agent *a = NULL; (a = nl_state_troubled_next(state, a)) != NULL;) {
+        if (a->facts == NULL) {
+            continue;
+        }
         disk_low += a->facts->disk_low != 0;
         disk_error += a->facts->disk_error[0] != '\0';
         config_error += a->facts->config_error[0] != '\0';

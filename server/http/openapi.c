@@ -9,6 +9,10 @@
 #include "common/proto/names.h"
 #include "server/http/spec.h"
 
+static const unsigned char OPENAPI_JSON[] = {
+#embed "openapi.json"
+};
+
 static json_t *make_enum_schema(const char *const *names) {
     json_t *list = json_array();
     for (; *names != NULL; names++) {
@@ -66,7 +70,7 @@ const char *nl_openapi_text(void) {
     if (text != NULL) {
         return text;
     }
-    json_t *document = json_loads(nl_openapi_json, 0, NULL);
+    json_t *document = json_loadb((const char *)OPENAPI_JSON, sizeof OPENAPI_JSON, 0, nullptr);
     json_t *schemas = json_object_get(json_object_get(document, "components"), "schemas");
     json_object_set_new(schemas, "TaskState", make_enum_schema(nl_task_state_names));
     json_object_set_new(schemas, "AgentState", make_enum_schema(nl_connection_names));

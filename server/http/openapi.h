@@ -2,8 +2,6 @@
 #ifndef NODELINK_SERVER_HTTP_OPENAPI_H
 #define NODELINK_SERVER_HTTP_OPENAPI_H
 
-extern const char nl_openapi_json[];  // openapi.json
-
 // Returns the document to serve: openapi.json plus the task and agent schemas, which are generated
 // from their field tables. The text is built once. Returns NULL if out of memory.
 const char *nl_openapi_text(void);

@@ -1,5 +1,6 @@
 #include "server/http/page.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,28 +16,39 @@
 
 enum { GZIP_WINDOW = 15 + 16 };  // zlib: write a gzip header
 
+// The output of bundle-page.cmake.
+static const uint8_t PAGE_HTML[] = {
+#embed "index.html"
+};
+
+// The output of bundle-xterm.
+static const uint8_t XTERM_JS[] = {
+#embed "xterm.js"
+};
+
 // An embedded file. It is compressed at the first request for it.
 struct asset {
-    const char *text;
+    const uint8_t *data;
+    size_t len;
     const char *type;
     int level;        // of compression
     uint8_t *zipped;  // NULL: not compressed yet
     size_t zipped_len;
 };
 
-static struct asset page = {
-    .text = nl_page_html, .type = "text/html; charset=utf-8", .level = Z_BEST_COMPRESSION};
-static struct asset views = {
-    .text = nl_views_js, .type = "text/javascript; charset=utf-8", .level = Z_BEST_COMPRESSION};
+static struct asset page = {.data = PAGE_HTML,
+                            .len = sizeof PAGE_HTML,
+                            .type = "text/html; charset=utf-8",
+                            .level = Z_BEST_COMPRESSION};
 // This file is larger, and the loop thread compresses it.
 static struct asset xterm = {
-    .text = nl_xterm_js, .type = "text/javascript; charset=utf-8", .level = 4};
+    .data = XTERM_JS, .len = sizeof XTERM_JS, .type = "text/javascript; charset=utf-8", .level = 4};
 
 // The constant part of Content-Security-Policy, NUL-terminated. Empty until the first request.
 static struct nl_buf fixed_policy;
 
 // Adds `before` and the hash that allows an inline element with this text.
-static int allow_text(struct nl_buf *policy, const char *before, const char *text, size_t len) {
+static int allow_text(struct nl_buf *policy, const char *before, const uint8_t *text, size_t len) {
     uint8_t hash[NL_SHA256_LEN];
     nl_sha256_of(text, len, hash);
     int rv = nl_buf_printf(policy, "%s 'sha256-", before);
@@ -52,11 +64,14 @@ static int allow_text(struct nl_buf *policy, const char *before, const char *tex
 // Allows the element of the page that is between these tags.
 static int allow_inline_element(struct nl_buf *policy, const char *before, const char *begin,
                                 const char *end) {
-    const char *from = strstr(nl_page_html, begin) + strlen(begin);
-    return allow_text(policy, before, from, (size_t)(strstr(from, end) - from));
+    const uint8_t *from = memmem(page.data, page.len, begin, strlen(begin));
+    const uint8_t *to = memmem(page.data, page.len, end, strlen(end));
+    assert(from != nullptr && to != nullptr && from < to);
+    from += strlen(begin);
+    return allow_text(policy, before, from, (size_t)(to - from));
 }
 
-// The page fetches views.js and xterm.js from any node, and runs them as inline scripts.
+// The page fetches xterm.js from any node, and runs it as an inline script.
 static int build_security_policy(struct nl_buf *policy) {
     nl_buf_init(policy, 0);
     int rv = nl_buf_printf(policy, "default-src 'none'; img-src data:");
@@ -64,8 +79,7 @@ static int build_security_policy(struct nl_buf *policy) {
         (rv = allow_inline_element(policy, "; style-src", "<style>", "</style>")) == NL_OK &&
         (rv = allow_inline_element(policy, "; script-src", "<script type=\"module\">",
                                    "</script>")) == NL_OK &&
-        (rv = allow_text(policy, "", nl_xterm_js, strlen(nl_xterm_js))) == NL_OK &&
-        (rv = allow_text(policy, "", nl_views_js, strlen(nl_views_js))) == NL_OK) {
+        (rv = allow_text(policy, "", xterm.data, xterm.len)) == NL_OK) {
         rv = nl_buf_printf(policy, "; base-uri 'none'; form-action 'none'; frame-ancestors 'none'");
     }
     rv = rv == NL_OK ? nl_buf_append(policy, "", 1) : rv;
@@ -77,12 +91,11 @@ static int build_security_policy(struct nl_buf *policy) {
 }
 
 static int gzip_compress(struct asset *asset) {
-    size_t len = strlen(asset->text);
-    z_stream z = {.next_in = (void *)(uintptr_t)asset->text, .avail_in = (uInt)len};
+    z_stream z = {.next_in = (void *)(uintptr_t)asset->data, .avail_in = (uInt)asset->len};
     if (deflateInit2(&z, asset->level, Z_DEFLATED, GZIP_WINDOW, 9, Z_DEFAULT_STRATEGY) != Z_OK) {
         return NL_ENOMEM;
     }
-    uLong most = deflateBound(&z, (uLong)len);
+    uLong most = deflateBound(&z, (uLong)asset->len);
     uint8_t *out = malloc(most);
     z.next_out = out;
     z.avail_out = (uInt)most;
@@ -168,13 +181,8 @@ static void send_asset(struct nl_http_request *request, struct asset *asset) {
         nl_http_set_header(request, "Content-Encoding", "gzip");
         nl_http_reply(request, 200, asset->type, asset->zipped, asset->zipped_len);
     } else {
-        nl_http_reply(request, 200, asset->type, asset->text, strlen(asset->text));
+        nl_http_reply(request, 200, asset->type, asset->data, asset->len);
     }
-}
-
-void nl_http_views(struct nl_http_request *request, void *user) {
-    (void)user;
-    send_asset(request, &views);
 }
 
 void nl_http_xterm(struct nl_http_request *request, void *user) {

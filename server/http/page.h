@@ -5,13 +5,7 @@
 
 #include "common/http/http.h"
 
-extern const char nl_page_html[];  // page/page.html combined with the files next to it
-extern const char nl_views_js[];   // page/views.js with the modules that only it imports
-extern const char nl_xterm_js[];   // the output of bundle-xterm
-
 void nl_http_page(struct nl_http_request *request, void *user);
-// Serves the forms and other large views, which the web UI fetches when one of them opens.
-void nl_http_views(struct nl_http_request *request, void *user);
 // Serves the terminal emulator, which the web UI fetches when a terminal opens.
 void nl_http_xterm(struct nl_http_request *request, void *user);
 

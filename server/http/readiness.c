@@ -14,6 +14,7 @@
 #include "common/base/fs.h"
 #include "common/http/http.h"
 #include "common/net/dns.h"
+#include "common/proto/feature_version.h"
 #include "server/node/node_life.h"
 
 enum {
@@ -128,7 +129,11 @@ static const char *quorum_problem(struct nl_server *server, bool *ret_full,
     }
     nl_cluster_status(server->cluster, &status);
     *ret_full = status.disk_full;
-    return nl_node_life_problem(server->life, text);
+    const char *problem = nl_node_life_problem(server->life, text);
+    if (problem == NULL && nl_cluster_rules(server->cluster, NULL) < NL_FEATURE_VERSION_OLDEST) {
+        return NL_UPGRADE_INCOMPLETE;
+    }
+    return problem;
 }
 
 // Texts are our own or the C library's: nothing in them has to be escaped but what %s can't have.

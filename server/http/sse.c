@@ -210,12 +210,8 @@ static void on_read(void *user, int result, uint64_t index, uint64_t term) {
     }
 }
 
-// Returns 0 until all nodes can parse a cursor with a tag.
 static uint32_t tag_for_cursors(const struct nl_cluster *cluster) {
-    if (cluster == NULL || !nl_state_has(nl_cluster_state(cluster), NL_FEATURE_RESTORED_CURSORS)) {
-        return 0;
-    }
-    return nl_cursor_tag(nl_cluster_incarnation(cluster));
+    return cluster != nullptr ? nl_cursor_tag(nl_cluster_incarnation(cluster)) : 0;
 }
 
 void nl_sse_format_cursor(const struct nl_sse_sub *sub, const struct nl_cursor *at,
@@ -227,8 +223,7 @@ void nl_sse_format_cursor(const struct nl_sse_sub *sub, const struct nl_cursor *
 
 static bool is_from_another_incarnation(const struct nl_cursor *at,
                                         const struct nl_cluster *cluster) {
-    return at->index != 0 && at->tag != nl_cursor_tag(nl_cluster_incarnation(cluster)) &&
-           at->tag != tag_for_cursors(cluster);
+    return at->index != 0 && at->tag != tag_for_cursors(cluster);
 }
 
 static void wait_until_ready(struct nl_sse_sub *sub) {

@@ -1,6 +1,7 @@
 #include "server/jobs/pace.h"
 
 #include <stddef.h>
+#include <sys/param.h>
 
 #include "cluster/state/runs/pacing.h"
 
@@ -14,10 +15,6 @@ static_assert(2 * PATIENCE_MS / SLOT_MS < NL_PACE_GROUPS, "a group expires befor
 
 static uint32_t min_u32(uint64_t a, uint32_t b) {
     return a < b ? (uint32_t)a : b;
-}
-
-static uint32_t max_u32(uint32_t a, uint32_t b) {
-    return a > b ? a : b;
 }
 
 void nl_pace_init(struct nl_pace *pace) {
@@ -46,12 +43,12 @@ void nl_pace_answered(struct nl_pace *pace, uint64_t dispatched_ms) {
 void nl_pace_adjust(struct nl_pace *pace, uint64_t delay_ms) {
     uint32_t window = pace->window;
     if (delay_ms > NL_PACE_DELAY_MS) {
-        pace->window = max_u32(window - window / 4, NL_PACE_WINDOW_MIN);
+        pace->window = MAX(window - window / 4, NL_PACE_WINDOW_MIN);
     } else if (pace->limited || window < NL_PACE_WINDOW_FIRST) {
         pace->window = min_u32(window + window / 4, NL_PACE_WINDOW_MAX);
     } else {
         // An unused window does not show that the nodes could handle it.
-        pace->window = max_u32(window - window / 8, NL_PACE_WINDOW_FIRST);
+        pace->window = MAX(window - window / 8, NL_PACE_WINDOW_FIRST);
     }
     pace->patience_ms = PATIENCE_MS + min_u32(delay_ms, PATIENCE_MS);
     pace->limited = false;
@@ -73,7 +70,7 @@ uint32_t nl_pace_room(const struct nl_pace *pace, uint64_t now_ms) {
 struct nl_pace_shares nl_pace_share(uint32_t room, uint32_t waiting, uint64_t turn) {
     // The steps of one pass share a log entry, which every node applies without a pause.
     uint32_t hosts = min_u32(room, NL_RUN_STEPS_MAX);
-    uint32_t runs = min_u32(waiting, max_u32(hosts / SHARE_MIN, 1));
+    uint32_t runs = min_u32(waiting, MAX(hosts / SHARE_MIN, 1));
     return (struct nl_pace_shares){
         .first = (uint32_t)(turn % waiting), .runs = runs, .hosts = hosts / runs};
 }

@@ -66,7 +66,7 @@ int nl_retry_open(const struct nl_state *state, const struct nl_run *run, struct
         return NL_ENOMEM;
     }
     int rv = nl_run_latest_marks(state, run, ret->marks);
-    if (rv != NL_OK || !nl_state_has(state, NL_FEATURE_UNFINISHED)) {
+    if (rv != NL_OK) {
         return rv;
     }
     for (uint32_t start = 0; start < plan->n_agents;) {
@@ -108,9 +108,6 @@ static bool picks_in_step(const struct nl_run *run, uint32_t step) {
 const struct nl_run *nl_retry_find_other_pick(const struct nl_state *state,
                                               const struct nl_retry *retry) {
     const struct nl_run *run = NULL;
-    if (!nl_state_has(state, NL_FEATURE_UNFINISHED)) {
-        return NULL;
-    }
     while ((run = nl_run_chain_next(state, retry->run, run)) != NULL && run != retry->run) {
         for (uint32_t i = 0; run->created_ms >= retry->run->created_ms && i < run->begun; i++) {
             uint32_t step = nl_run_part_at(run->plan, i).plan->step;

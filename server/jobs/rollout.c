@@ -23,8 +23,6 @@ typedef Nodelink__V1__RunPlan Plan;
 typedef Nodelink__V1__TaskSpec Spec;
 typedef struct nl_rollout_request Request;
 
-static_assert(NL_PLAN_VERSION == NL_STATE_RULES_PLANS, "clients and nodes agree on the version");
-
 int nl_rollout_refuse(struct nl_rollout *r, int error, const char *fmt, ...) {
     va_list args;
     va_start(args, fmt);
@@ -186,7 +184,7 @@ static int resolve_hosts(const struct nl_state *state, const Request *request,
     Plan *plan = &r->made.plan;
     if (request->existing != NULL) {
         plan->succeeded_before = request->existing->succeeded_before;
-    } else if (request->retry != NULL && nl_state_has(state, NL_FEATURE_HOST_PHASES)) {
+    } else if (request->retry != NULL) {
         plan->succeeded_before = nl_retry_step_has_succeeded(state, request->retry, request->step);
     }
     if (request->without_defaults) {
@@ -243,9 +241,8 @@ static void note_other_runs(const struct nl_state *state, const Request *request
         }
         return;
     }
-    plan->follows_failure =
-        nl_state_has(state, NL_FEATURE_RUN_RETENTION) && nl_newer_run_must_be_kept(state, &named);
-    if (!nl_state_has(state, NL_FEATURE_CAPACITY) || plan->n_agents == 0) {
+    plan->follows_failure = nl_newer_run_must_be_kept(state, &named);
+    if (plan->n_agents == 0) {
         return;
     }
     plan->unavailable = nl_count_unavailable(state, &named, &named);
@@ -265,7 +262,7 @@ static void store_parameter_values(const struct nl_state *state, const Request *
         nl_message_copy_field(&plan->base, &request->existing->base, "parameter_values");
         return;
     }
-    if (job == NULL || plan->n_agents == 0 || !nl_state_has(state, NL_FEATURE_STORED_DEFAULTS)) {
+    if (job == NULL || plan->n_agents == 0) {
         return;
     }
     plan->parameter_values = r->value_list;
@@ -300,7 +297,7 @@ int nl_rollout_make(const struct nl_state *state, const Request *request, struct
         // A repeat is the same run, even if another version or client has sent the first request.
         plan->request = request->existing->request;
         plan->selector = request->existing->selector;
-    } else if (nl_state_has(state, NL_FEATURE_RUN_REQUESTS) && !request->without_defaults) {
+    } else if (!request->without_defaults) {
         keep_request(ret);
         plan->selector = request->selector;
     }

@@ -33,7 +33,7 @@ struct host {
 static enum rank rank_by_records(const struct nl_state *state, const Plan *plan,
                                  const struct nl_service *service, const char *agent) {
     const Nodelink__V1__UnfinishedHost *record;
-    if (plan->pick != 0 && nl_state_has(state, NL_FEATURE_KNOWN_GOOD)) {
+    if (plan->pick != 0) {
         return AVOIDED;
     }
     struct nl_unfinished_cursor cursor = nl_unfinished_owned(service, agent);

@@ -282,10 +282,8 @@ int nl_rollout_begin_retry(const struct nl_state *state, const struct nl_rollout
                                  "not allowed: run %s belongs to another user; remove retry_of",
                                  retried->id);
     }
-    if (nl_state_has(state, NL_FEATURE_LOCKS)) {
-        nl_run_root(state, retried, r->root);
-        plan->retry_root = r->root;
-    }
+    nl_run_root(state, retried, r->root);
+    plan->retry_root = r->root;
     if ((retried->plan->n_steps > 0 || plan->n_steps > 0) &&
         (strcmp(retried->plan->spec->job, plan->spec->job) != 0 ||
          !nl_message_same_field(&retried->plan->base, &plan->base, "steps"))) {
@@ -295,8 +293,7 @@ int nl_rollout_begin_retry(const struct nl_state *state, const struct nl_rollout
                                  retried->id);
     }
     // A corrected command or hook still repairs what the retried run has left unfinished.
-    if (plan->spec->job[0] == '\0' && nl_plan_tracks_hosts(retried->plan) &&
-        nl_state_has(state, NL_FEATURE_UNFINISHED)) {
+    if (plan->spec->job[0] == '\0' && nl_plan_tracks_hosts(retried->plan)) {
         nl_service_of(state, retried->plan, retried->plan, r->service);
         plan->service = r->service;
     }

@@ -577,7 +577,7 @@ int nl_rollout_add_steps(const struct nl_state *state, const Request *request,
     for (size_t i = 0; i < plan->n_steps; i++) {
         r->steps->at[i].job = nl_state_job(state, plan->steps[i]);
     }
-    bool continues = r->retry.run != NULL && nl_state_has(state, NL_FEATURE_HOST_PHASES);
+    bool continues = r->retry.run != NULL;
     int rv = find_hosts(state, request, r);
     rv = rv == NL_OK && continues ? keep_parameters(state, outer, r) : rv;
     for (uint32_t i = 0; rv == NL_OK && i < plan->n_steps; i++) {

@@ -13,7 +13,7 @@
 void nl_run_fill(const struct nl_state *state, const struct nl_run *run, Nodelink__V1__Run *ret) {
     nodelink__v1__run__init(ret);
     ret->id = run->id;
-    // Report a held run as paused, because older clients do not know about holds.
+    // Report a held run as paused, because RunState has no value for a hold.
     ret->state = (Nodelink__V1__RunState)(run->held && run->state == NL_RUN_GOES ? NL_RUN_PAUSED
                                                                                  : run->state);
     ret->held = run->held;

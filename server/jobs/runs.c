@@ -19,6 +19,7 @@
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/proto/runs.h"
+#include "server/base/feature_version.h"
 #include "server/jobs/job_access.h"
 #include "server/jobs/pace.h"
 #include "server/jobs/rollout.h"
@@ -111,7 +112,7 @@ static void advance_open_runs(struct nl_runs *runs, uint64_t now_ms) {
          run = nl_state_run_open_next(state, run)) {
         // This step may open a paced batch, which then waits for its share.
         if (nl_run_waits(run, now_ms) && !nl_run_awaits_pace(state, run, now_ms)) {
-            propose_run_step(runs, run, nl_state_has(state, NL_FEATURE_PACING) ? 1 : 0);
+            propose_run_step(runs, run, 1);
         }
     }
 }
@@ -182,8 +183,7 @@ static int check_scheduled_command(const struct nl_state *state, const Nodelink_
 
 // Copies the plan's agent order into the ScheduleFire command, and adds the parts that differ from
 // the stored plan. May return NL_ENOMEM.
-static int store_plan_in_command(const struct nl_state *state, Nodelink__V1__RunPlan plan,
-                                 Nodelink__V1__ScheduleFire *m) {
+static int store_plan_in_command(Nodelink__V1__RunPlan plan, Nodelink__V1__ScheduleFire *m) {
     char **agents = calloc(plan.n_agents + 1, sizeof *agents);
     if (agents == NULL) {
         return NL_ENOMEM;
@@ -202,8 +202,7 @@ static int store_plan_in_command(const struct nl_state *state, Nodelink__V1__Run
         }
         plan.spec = NULL;
     }
-    if (plan.n_groups == 0 && plan.request == NULL &&
-        (m->spec == NULL || !nl_state_has_plans(state))) {
+    if (plan.n_groups == 0 && plan.request == NULL && m->spec == NULL) {
         return NL_OK;
     }
     m->plan = (void *)nl_message_clone(&plan.base);
@@ -236,7 +235,7 @@ static int build_current_plan(const struct nl_state *state, Nodelink__V1__Schedu
         snprintf(error, error_size, "%s", nl_schedule_pick_problem(&schedule, schedule.plan));
         rv = NL_EINVAL;
     } else if (rv == NL_OK) {
-        rv = store_plan_in_command(state, rollout.made.plan, m);
+        rv = store_plan_in_command(rollout.made.plan, m);
     }
     nl_rollout_close(&rollout);
     return rv;
@@ -328,20 +327,9 @@ int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord
     m->next_ms = due.next_ms;
     m->run_id = nl_message_text(due.reason == NULL ? run_id : NULL);
     m->reason = nl_message_text(due.reason);
-    if (nl_cluster_rules(server->cluster, NULL) >= NL_FEATURE_BLOCKED_SCHEDULES) {
-        m->blocked = nl_message_text(due.blocked);
-        m->blocked_by_cluster = due.blocked_by_cluster;
-    }
+    m->blocked = nl_message_text(due.blocked);
+    m->blocked_by_cluster = due.blocked_by_cluster;
     return NL_OK;
-}
-
-static bool has_newly_arrived_agent(const struct nl_state *state,
-                                    const Nodelink__V1__ScheduleRecord *record) {
-    const struct nl_agent *agent = nl_state_agent_next(state, NULL);
-    while (agent != NULL && !nl_schedule_awaits(record, agent)) {
-        agent = nl_state_agent_after(state, agent);
-    }
-    return agent != NULL;
 }
 
 // Returns NL_EAGAIN while another run holds the plan's lock. May return NL_ENOMEM.
@@ -352,41 +340,6 @@ static int check_lock(const struct nl_state *state, const Nodelink__V1__RunPlan 
     return rv == NL_OK && code == NL_OUTCOME_LOCKED ? NL_EAGAIN : rv;
 }
 
-// Like nl_runs_command, for the hosts that have joined or booted, while the cluster has feature
-// version 16. Returns NL_EAGAIN if those hosts have to wait.
-static int build_trigger_command(const struct nl_server *server,
-                                 const Nodelink__V1__ScheduleRecord *record,
-                                 Nodelink__V1__ScheduleFire *m, char *error, size_t error_size) {
-    const struct nl_state *state = nl_cluster_state(server->cluster);
-    const Nodelink__V1__RunPlan *plan = record->schedule->plan;
-    nodelink__v1__schedule_fire__init(m);
-    int rv = check_lock(state, plan);
-    if (rv == NL_OK && has_newly_arrived_agent(state, record)) {
-        rv = check_scheduled_command(state, plan->spec, error, error_size);
-        rv = rv == NL_OK
-                 ? nl_schedule_arrivals(state, record, &m->agents, &m->n_agents, error, error_size)
-                 : rv;
-    }
-    if (rv == NL_OK && m->n_agents > 0) {
-        rv = build_current_plan(state, *record->schedule, m, error, error_size);
-        rv = rv == NL_OK && m->plan != NULL ? check_lock(state, m->plan) : rv;
-        rv = rv == NL_OK ? check_spec_capacity(server, plan, m, error, error_size) : rv;
-    }
-    if (rv != NL_OK && rv != NL_EINVAL) {
-        nl_runs_command_close(m);
-        return rv;
-    }
-    m->name = record->name;
-    m->version = record->version;
-    m->planned_ms = nl_cluster_wall_ms(server->cluster);
-    m->arrivals_after = record->arrival;
-    m->arrivals_until = nl_state_last_arrival(state);
-    m->replan = rv == NL_OK && m->n_agents == 0;
-    m->reason = nl_message_text(rv == NL_EINVAL ? error : NULL);
-    return NL_OK;
-}
-
-// Derives the run id from the schedule and its due time, so that every leader proposes the same id.
 static bool has_waited(const struct nl_server *server, const Nodelink__V1__ScheduleRecord *record,
                        uint64_t default_ms) {
     const struct nl_state *state = nl_cluster_state(server->cluster);
@@ -456,9 +409,7 @@ static void fire_schedule(struct nl_runs *runs, const Nodelink__V1__ScheduleReco
     static struct nl_log_limit limit;
     Nodelink__V1__ScheduleFire m;
     char error[512] = "", id[NL_STATE_ID_MAX];
-    int rv = nl_schedule_is_trigger(record->schedule)
-                 ? build_trigger_command(runs->server, record, &m, error, sizeof error)
-                 : nl_runs_command(runs->server, record, NULL, &m, error, sizeof error);
+    int rv = nl_runs_command(runs->server, record, NULL, &m, error, sizeof error);
     runs->waits = runs->waits || rv == NL_EFULL;
     if (rv == NL_EINVAL || rv == NL_EFULL) {
         nl_log_limited(
@@ -467,6 +418,7 @@ static void fire_schedule(struct nl_runs *runs, const Nodelink__V1__ScheduleReco
             "schedule", record->name, "why", error, NULL);
     }
     if (rv == NL_OK) {
+        // The id depends only on the schedule and its due time, so every leader proposes the same.
         nl_schedule_run_id(record->name, m.planned_ms, id, sizeof id);
         m.run_id = m.reason[0] == '\0' && !m.replan ? id : m.run_id;
         rv = propose_firing(runs, &m) == NL_ETOOBIG ? NL_ETOOBIG : NL_OK;
@@ -506,28 +458,6 @@ static void fire_due_schedules(struct nl_runs *runs, uint64_t now_ms, uint32_t r
     runs->no_room_since_ms = !runs->waits                  ? 0
                              : runs->no_room_since_ms == 0 ? now_ms
                                                            : runs->no_room_since_ms;
-}
-
-// Starts runs for joins and boots while the cluster has feature version 16.
-static void fire_arrivals(struct nl_runs *runs, uint64_t now_ms) {
-    const struct nl_state *state = nl_cluster_state(runs->server->cluster);
-    const Nodelink__V1__ScheduleRecord *record = NULL;
-    uint64_t begun = nl_clock_mono_ms();
-    while ((record = nl_state_trigger_next(state, record)) != NULL &&
-           runs->in_flight < IN_FLIGHT_MAX) {
-        uint64_t apart_ms =
-            now_ms > record->arrival_ms ? now_ms - record->arrival_ms : record->arrival_ms - now_ms;
-        if (record->arrival == nl_state_last_arrival(state) || apart_ms < ARRIVALS_MS) {
-            continue;
-        }
-        uint32_t before = runs->in_flight;
-        fire_schedule(runs, record);
-        // End the pass at the time limit only if this schedule fired. Otherwise a schedule that
-        // cannot fire could end every pass and block the later ones.
-        if (runs->in_flight > before && nl_clock_mono_ms() - begun >= TURN_MS) {
-            break;
-        }
-    }
 }
 
 // ---- the turns of hosts that have joined or booted ---------------------------
@@ -687,8 +617,7 @@ static bool rewind_clock(struct nl_runs *runs, uint64_t now_ms) {
                            : runs->ahead_since_ms == 0    ? nl_clock_mono_ms()
                                                           : runs->ahead_since_ms;
     if (runs->ahead_since_ms == 0 || nl_clock_mono_ms() - runs->ahead_since_ms < SURE_MS ||
-        !nl_cluster_clock_has_majority(cluster) ||
-        nl_cluster_rules(cluster, NULL) < NL_STATE_RULES_SAFE) {
+        !nl_cluster_clock_has_majority(cluster)) {
         return false;
     }
     nl_log(NL_LOG_WARN, "runs", "cluster time is ahead of the nodes' clocks; setting it back",
@@ -700,51 +629,35 @@ static bool rewind_clock(struct nl_runs *runs, uint64_t now_ms) {
     return true;
 }
 
-// The state adopts a feature version only with the next command, but requests and waiting work
-// must not depend on somebody sending one.
-static bool awaits_feature_version(const struct nl_cluster *cluster) {
-    uint32_t rules = nl_cluster_rules(cluster, NULL);
-    return rules >= NL_STATE_RULES_SAFE &&
-           !nl_state_has(nl_cluster_state(cluster), (enum nl_feature)rules);
-}
-
-static void announce_feature_version(struct nl_runs *runs) {
-    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
-    Nodelink__V1__Noop noop = NODELINK__V1__NOOP__INIT;
-    command.body_case = NODELINK__V1__COMMAND__BODY_NOOP;
-    command.noop = &noop;
-    int rv = nl_cluster_propose(runs->server->cluster, &command, 0, on_proposed, runs);
-    runs->in_flight += rv == NL_OK;
-}
-
 static void process_runs_and_schedules(struct nl_runs *runs) {
     struct nl_cluster *cluster = runs->server->cluster;
     uint64_t now_ms = cluster != NULL ? nl_cluster_wall_ms(cluster) : 0;
     if (runs->server->incarnation.replaced != NULL) {
         return;  // Abandoned nodes may still have a quorum, but their successor does this work.
     }
-    if (runs->leads && !runs->stopped && runs->in_flight == 0 && now_ms != 0 &&
-        nl_cluster_rules(cluster, NULL) >= NL_STATE_RULES_RUNS && !rewind_clock(runs, now_ms)) {
-        runs->reports = nl_clock_mono_ms() >= runs->report_at_ms &&
-                        nl_cluster_rules(cluster, NULL) >= NL_FEATURE_BLOCKED_SCHEDULES;
-        if (runs->reports) {
-            runs->report_at_ms = nl_clock_mono_ms() + REPORT_MS;
-        }
-        // Schedules and paced runs each get the whole room, so that neither can starve the other.
-        uint32_t room = nl_pace_room(&runs->pace, nl_clock_mono_ms());
-        runs->held = false;
-        advance_open_runs(runs, now_ms);
-        note_silent_waiters(runs, now_ms);
-        fire_due_schedules(runs, now_ms, room);
-        if (awaits_feature_version(cluster)) {
-            announce_feature_version(runs);
-        } else if (nl_state_has(nl_cluster_state(cluster), NL_FEATURE_TURNS)) {
-            advance_triggers(runs);
-        } else {
-            fire_arrivals(runs, now_ms);
-        }
-        advance_paced_runs(runs, now_ms, room);
+    if (!runs->leads || runs->stopped || runs->in_flight > 0 || now_ms == 0) {
+        return;
     }
+    // Waiting work must not depend on somebody else sending a command.
+    if (nl_feature_version_is_due(cluster)) {
+        runs->in_flight += nl_feature_version_adopt(cluster, 0, on_proposed, runs) == NL_OK;
+        return;
+    }
+    if (!nl_state_is_supported(nl_cluster_state(cluster)) || rewind_clock(runs, now_ms)) {
+        return;
+    }
+    runs->reports = nl_clock_mono_ms() >= runs->report_at_ms;
+    if (runs->reports) {
+        runs->report_at_ms = nl_clock_mono_ms() + REPORT_MS;
+    }
+    // Schedules and paced runs each get the whole room, so that neither can starve the other.
+    uint32_t room = nl_pace_room(&runs->pace, nl_clock_mono_ms());
+    runs->held = false;
+    advance_open_runs(runs, now_ms);
+    note_silent_waiters(runs, now_ms);
+    fire_due_schedules(runs, now_ms, room);
+    advance_triggers(runs);
+    advance_paced_runs(runs, now_ms, room);
 }
 
 static void adjust_pace(struct nl_runs *runs) {

@@ -11,16 +11,15 @@ struct nl_schedule_search {
     struct nl_who owner;
     struct nl_selector *choose;
     struct nl_selector *of_job;  // where the saved job may run; NULL: on all agents
-    // If not NULL, the search selects only hosts whose join or boot this schedule awaits.
-    const Nodelink__V1__ScheduleRecord *trigger;
     // Why an agent was left out: it matches only by labels that it declared itself.
     char untrusted[NL_SELECTOR_TRUST_WHY];
 };
 
-// `trigger` may be NULL. Returns NL_EINVAL with a message, or NL_ENOMEM. Close *ret in every case.
+// With `include_gone`, the selectors also match ephemeral hosts that were lost.
+// Returns NL_EINVAL with a message, or NL_ENOMEM. Close *ret in every case.
 int nl_schedule_search_open(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
-                            const Nodelink__V1__ScheduleRecord *trigger,
-                            struct nl_schedule_search *ret, char *error, size_t error_size);
+                            bool include_gone, struct nl_schedule_search *ret, char *error,
+                            size_t error_size);
 void nl_schedule_search_close(struct nl_schedule_search *s);
 
 // The agent matches the selectors of the schedule and its job.

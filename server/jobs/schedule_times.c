@@ -7,11 +7,11 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/config/cron.h"
+#include "common/config/timezone.h"
 #include "common/proto/runs.h"
 #include "server/auth/rbac.h"
 #include "server/jobs/schedule_search.h"
 #include "server/jobs/selection.h"
-#include "server/jobs/timezone.h"
 
 typedef Nodelink__V1__ScheduleRecord Record;
 typedef struct nl_schedule_search Search;
@@ -196,18 +196,15 @@ bool nl_schedule_check_ok(const struct nl_state *state, const Nodelink__V1__Sche
 }
 
 int nl_schedule_search_open(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
-                            const Record *trigger, Search *ret, char *error, size_t error_size) {
+                            bool include_gone, Search *ret, char *error, size_t error_size) {
     const Nodelink__V1__JobSet *job = nl_state_job(state, schedule->plan->spec->job);
-    *ret = (Search){.state = state,
-                    .plan = schedule->plan,
-                    .owner = nl_schedule_owner(schedule),
-                    .trigger = trigger};
+    *ret = (Search){.state = state, .plan = schedule->plan, .owner = nl_schedule_owner(schedule)};
     int rv = nl_selection_read(state, schedule->selection, &ret->choose, error, error_size);
     if (rv == NL_OK && job != NULL && job->selection[0] != '\0') {
         rv = nl_selection_read(state, job->selection, &ret->of_job, error, error_size);
     }
     // An ephemeral host that was lost after it arrived may return.
-    if (rv == NL_OK && trigger != NULL) {
+    if (rv == NL_OK && include_gone) {
         nl_selector_include_gone(ret->choose);
         if (ret->of_job != NULL) {
             nl_selector_include_gone(ret->of_job);
@@ -240,8 +237,7 @@ bool nl_schedule_search_trusts(Search *s, const struct nl_agent *agent) {
 }
 
 static bool is_usable_agent(Search *s, const struct nl_agent *agent) {
-    return (s->trigger == NULL || nl_schedule_awaits(s->trigger, agent)) &&
-           nl_schedule_search_matches(s, agent) && nl_schedule_search_permits(s, agent) &&
+    return nl_schedule_search_matches(s, agent) && nl_schedule_search_permits(s, agent) &&
            nl_schedule_search_trusts(s, agent);
 }
 
@@ -285,7 +281,7 @@ int nl_schedule_agents_step(const struct nl_state *state, const struct nl_host_i
                             char *error, size_t error_size) {
     enum { AGENTS_PER_STEP = 8192 };
     Search s;
-    int rv = nl_schedule_search_open(state, schedule, NULL, &s, error, error_size);
+    int rv = nl_schedule_search_open(state, schedule, false, &s, error, error_size);
     memcpy(s.untrusted, search->untrusted, sizeof s.untrusted);
     rv = rv == NL_OK ? search_index(&s, index, search, AGENTS_PER_STEP) : rv;
     memcpy(search->untrusted, s.untrusted, sizeof s.untrusted);
@@ -293,11 +289,11 @@ int nl_schedule_agents_step(const struct nl_state *state, const struct nl_host_i
 }
 
 static int find_agents(const struct nl_state *state, const struct nl_host_index *index,
-                       const Record *trigger, const Nodelink__V1__Schedule *schedule, char ***ret,
-                       size_t *ret_n, char *error, size_t error_size) {
+                       const Nodelink__V1__Schedule *schedule, char ***ret, size_t *ret_n,
+                       char *error, size_t error_size) {
     struct nl_host_search found = {0};
     Search s;
-    int rv = nl_schedule_search_open(state, schedule, trigger, &s, error, error_size);
+    int rv = nl_schedule_search_open(state, schedule, false, &s, error, error_size);
     if (rv == NL_OK) {
         rv = index != NULL ? search_index(&s, index, &found, SIZE_MAX)
                            : search_all_agents(&s, &found.ids, &found.n);
@@ -310,7 +306,7 @@ static int find_agents(const struct nl_state *state, const struct nl_host_index 
 
 int nl_schedule_agents(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                        char ***ret, size_t *ret_n, char *error, size_t error_size) {
-    int rv = find_agents(state, NULL, NULL, schedule, ret, ret_n, error, error_size);
+    int rv = find_agents(state, NULL, schedule, ret, ret_n, error, error_size);
     nl_selection_sort(*ret, *ret_n);
     return rv;
 }
@@ -318,12 +314,5 @@ int nl_schedule_agents(const struct nl_state *state, const Nodelink__V1__Schedul
 int nl_schedule_agents_in(const struct nl_state *state, const struct nl_host_index *index,
                           const Nodelink__V1__Schedule *schedule, char ***ret, size_t *ret_n,
                           char *error, size_t error_size) {
-    return find_agents(state, index, NULL, schedule, ret, ret_n, error, error_size);
-}
-
-int nl_schedule_arrivals(const struct nl_state *state, const Record *record, char ***ret,
-                         size_t *ret_n, char *error, size_t error_size) {
-    int rv = find_agents(state, NULL, record, record->schedule, ret, ret_n, error, error_size);
-    nl_selection_sort(*ret, *ret_n);
-    return rv;
+    return find_agents(state, index, schedule, ret, ret_n, error, error_size);
 }

@@ -53,10 +53,6 @@ struct nl_host_search {
 int nl_schedule_agents_step(const struct nl_state *state, const struct nl_host_index *index,
                             const Nodelink__V1__Schedule *schedule, struct nl_host_search *search,
                             char *error, size_t error_size);
-// Like nl_schedule_agents, but lists only agents that have joined or booted (nl_schedule_awaits).
-// Only for feature version 16; see schedule_turns.h.
-int nl_schedule_arrivals(const struct nl_state *state, const Nodelink__V1__ScheduleRecord *record,
-                         char ***ret, size_t *ret_n, char *error, size_t error_size);
 
 // Sets m->dropped to the hosts that the selector names directly, not through a group, but that are
 // missing from m->agents. m->agents must still be in the order of nl_schedule_agents. The caller

@@ -51,7 +51,7 @@ int nl_turns_find_arrived(const struct nl_state *state, const Record *record,
     m->arrivals_until = last - record->arrival > NL_TURNS_PER_COMMAND
                             ? record->arrival + NL_TURNS_PER_COMMAND
                             : last;
-    int rv = nl_schedule_search_open(state, record->schedule, record, &s, error, error_size);
+    int rv = nl_schedule_search_open(state, record->schedule, true, &s, error, error_size);
     // If the owner may run the command nowhere, the hosts wait until that is fixed.
     bool any_host = !nl_owner_may_start(state, s.plan->spec, NULL, NULL);
     for (size_t i = 0; rv == NL_OK && i < arrivals->n; i++) {
@@ -86,7 +86,7 @@ int nl_turns_find_unselected(const struct nl_state *state, const Record *record,
                              char *error, size_t error_size) {
     static const enum nl_turn TURNS[] = {NL_TURN_DUE, NL_TURN_FAILED};
     struct nl_schedule_search s;
-    int rv = nl_schedule_search_open(state, record->schedule, record, &s, error, error_size);
+    int rv = nl_schedule_search_open(state, record->schedule, true, &s, error, error_size);
     for (size_t i = 0; i < sizeof TURNS / sizeof *TURNS; i++) {
         const Host *host = NULL;
         while (rv == NL_OK && m->n_unselected < NL_TURNS_PER_COMMAND &&
@@ -118,7 +118,7 @@ int nl_turns_find_ready(const struct nl_state *state, const Record *record, Fire
     struct nl_schedule_search s;
     const char *reason = NULL;
     const Host *host = NULL;
-    int rv = nl_schedule_search_open(state, record->schedule, record, &s, error, error_size);
+    int rv = nl_schedule_search_open(state, record->schedule, true, &s, error, error_size);
     while (rv == NL_OK && m->n_agents < NL_TURNS_PER_COMMAND &&
            (host = nl_state_schedule_host_next(state, record->name, NL_TURN_DUE, host)) != NULL) {
         const struct nl_agent *agent = agent_of(state, host);
@@ -190,7 +190,7 @@ static void list_hosts(const struct nl_state *state, const Record *record, const
 Nodelink__V1__ScheduleHosts *nl_turns_report(const struct nl_state *state, const Record *record,
                                              const struct nl_who *who,
                                              struct nl_turns_report *ret) {
-    if (!nl_schedule_is_trigger(record->schedule) || !nl_state_has(state, NL_FEATURE_TURNS)) {
+    if (!nl_schedule_is_trigger(record->schedule)) {
         return NULL;
     }
     nodelink__v1__schedule_hosts__init(&ret->hosts);

@@ -13,10 +13,8 @@ static const char *find_group(void *user, const char *name) {
     return group != NULL ? group->selection : NULL;
 }
 
-// `state` is NULL if the selector is only validated.
-static int parse_selector(struct nl_selector *choose, const char *text,
-                          const struct nl_state *state, struct nl_selector **ret, char *error,
-                          size_t error_size) {
+static int parse_selector(struct nl_selector *choose, const char *text, struct nl_selector **ret,
+                          char *error, size_t error_size) {
     struct nl_selector_error why;
     int rv = choose == NULL ? NL_ENOMEM : nl_selector_add(choose, text, &why);
     if (rv == NL_EINVAL) {
@@ -26,22 +24,6 @@ static int parse_selector(struct nl_selector *choose, const char *text,
         nl_text_format(
             error, error_size,
             "agents '%.200s': the selector only excludes agents; add a term that includes some",
-            text);
-        rv = NL_EINVAL;
-    } else if (rv == NL_OK && nl_selector_uses_facts(choose) && state != NULL &&
-               !nl_state_is_safe(state)) {
-        nl_text_format(
-            error, error_size,
-            "agents '%.200s': some nodes are too old to select by host facts; upgrade all "
-            "nodes first",
-            text);
-        rv = NL_EINVAL;
-    } else if (rv == NL_OK && nl_selector_uses_presence(choose) && state != NULL &&
-               !nl_state_has_plans(state)) {
-        nl_text_format(
-            error, error_size,
-            "agents '%.200s': some nodes are too old to select by .state or .offline; upgrade "
-            "all nodes first",
             text);
         rv = NL_EINVAL;
     }
@@ -59,7 +41,7 @@ int nl_selection_read(const struct nl_state *state, const char *text, struct nl_
     if (choose != NULL) {
         nl_selector_kept_groups(choose, find_group, (void *)(uintptr_t)state);
     }
-    return parse_selector(choose, text, state, ret, error, error_size);
+    return parse_selector(choose, text, ret, error, error_size);
 }
 
 int nl_selection_of_group(const char *text, struct nl_selector **ret, char *error,
@@ -68,7 +50,7 @@ int nl_selection_of_group(const char *text, struct nl_selector **ret, char *erro
     if (choose != NULL) {
         nl_selector_inside_group(choose);
     }
-    return parse_selector(choose, text, NULL, ret, error, error_size);
+    return parse_selector(choose, text, ret, error, error_size);
 }
 
 static struct nl_selector_agent describe_agent(const struct nl_selector *selector,

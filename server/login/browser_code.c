@@ -10,6 +10,7 @@
 #include "common/base/clock.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
+#include "common/base/secret.h"
 #include "common/proto/messages.h"
 #include "common/proto/names.h"
 #include "server/auth/auth.h"
@@ -34,11 +35,8 @@ struct nl_browser_codes {
 };
 
 static void erase_code(struct code *code) {
-    if (code->token != NULL) {
-        explicit_bzero(code->token, strlen(code->token));
-        free(code->token);
-        code->token = NULL;
-    }
+    nl_free_secret(code->token);
+    code->token = NULL;
 }
 
 static void erase_expired_codes(struct nl_browser_codes *codes, uint64_t ms) {

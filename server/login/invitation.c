@@ -63,9 +63,7 @@ static const char *propose_redemption(struct nl_control_op *op) {
     }
     m.user = op->who.user;
     Nodelink__V1__Command command = nl_control_command(&m.base);
-    if (nl_control_all_know(op, NL_STATE_RULES_SAFE, "invitations")) {
-        nl_control_write(op, &command);
-    }
+    nl_control_write(op, &command);
     return NULL;
 }
 

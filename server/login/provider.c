@@ -10,6 +10,7 @@
 #include "common/base/fs.h"
 #include "common/base/log.h"
 #include "common/base/safe_text.h"
+#include "common/base/secret.h"
 #include "common/base/text.h"
 #include "common/net/oauth.h"
 #include "common/proto/messages.h"
@@ -68,13 +69,6 @@ static bool validate_provider_url(struct lookup *l, const char *url) {
     return true;
 }
 
-static void free_secret(char *text) {
-    if (text != NULL) {
-        explicit_bzero(text, strlen(text));
-        free(text);
-    }
-}
-
 // Sends the form as the confidential client (RFC 6749, section 2.3.1). Both ways of sending the
 // secret need it form-encoded. Returns NULL if memory runs out.
 static struct nl_download *post_with_secret(const struct lookup *l, const char *url,
@@ -89,15 +83,15 @@ static struct nl_download *post_with_secret(const struct lookup *l, const char *
     }
     if (l->secret_in_form && asprintf(&text, "%s&%s", form, encoded) >= 0) {
         download = nl_download_with_form(url, ca_file, RESPONSE_BYTES_MAX, text, NULL);
-        free_secret(text);
+        nl_free_secret(text);
     } else if (!l->secret_in_form && asprintf(&text, "%s:%s", id + strlen("client_id="),
                                               encoded + strlen("client_secret=")) >= 0) {
         download = nl_download_with_form(url, ca_file, RESPONSE_BYTES_MAX, form, text);
-        free_secret(text);
+        nl_free_secret(text);
     }
 out:
     free(id);
-    free_secret(encoded);
+    nl_free_secret(encoded);
     return download;
 }
 
@@ -115,7 +109,7 @@ static void start_confidential_request(struct lookup *l, const char *url) {
     }
     nl_download_free(l->download);
     l->download = post_with_secret(l, url, secret);
-    free_secret(secret);
+    nl_free_secret(secret);
     if (l->download == NULL) {
         fail_lookup(l, "the node is out of memory");
     }

@@ -175,8 +175,7 @@ static void propose_sso_login(struct nl_control_op *op, struct groups *groups) {
     Nodelink__V1__SsoLogin m = NODELINK__V1__SSO_LOGIN__INIT;
     qsort(groups->names, groups->count, sizeof *groups->names, nl_text_compare);
     struct person *person = op->kept;
-    if (person->jwt.subject[0] != '\0' &&
-        nl_cluster_rules(op->control->server->cluster, NULL) >= NL_STATE_RULES_PLANS) {
+    if (person->jwt.subject[0] != '\0') {
         m.identity = &person->identity;
     }
     m.user = op->who.user;
@@ -190,9 +189,7 @@ static void propose_sso_login(struct nl_control_op *op, struct groups *groups) {
     Nodelink__V1__Command command = nl_control_command(&m.base);
     op->what = "the login";
     op->write_done = on_login_written;
-    if (nl_control_all_know(op, NL_STATE_RULES_SAFE, "single sign-on logins")) {
-        nl_control_write(op, &command);
-    }
+    nl_control_write(op, &command);
 }
 
 // Refuses the login on this node only. Anyone with an account at the provider can reach this point,

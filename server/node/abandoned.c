@@ -1,6 +1,5 @@
-// The question is a ChangeMember call without a verb. Nodes of every version and incarnation accept
-// the credential of that call, because a node that lost its disk uses it to rejoin. Nodes of 0.2.0
-// then reject the request as invalid, which shows that they belong to this cluster.
+// The question is a ChangeMember call without a verb. Nodes of every incarnation accept the
+// credential of that call, because a node that lost its disk uses it to rejoin.
 //
 // In the answer, `result` is DONE if the node is serving. If `id` is 1, the node knows the former
 // members, and `why` lists them.
@@ -23,7 +22,7 @@
 #include "server/agents/sessions.h"
 #include "server/node/node_life.h"
 
-enum { TICK_MS = 200, ASK_EVERY_MS = 2000, ASK_MS = 10000, HEARD_MS = 2000, MOVE_GRACE_MS = 500 };
+enum { TICK_MS = 200, ASK_EVERY_MS = 2000, ASK_MS = 10000, HEARD_MS = 2000 };
 
 // No member has this id. A node rejects calls with its own id, which an abandoned node may share.
 #define ASKER_ID 4294967295
@@ -49,7 +48,6 @@ struct nl_abandoned {
     char credential[2 * NL_SHA256_LEN + 1];
     struct nl_former former;
     struct probe probes[NL_OWN_RUNNING_MAX];
-    bool older_returned;
     char replaced_at[NL_FORMER_WORD_SIZE];
     char replaced[NL_SERVING_TEXT];
 };
@@ -93,25 +91,14 @@ static bool is_heard(struct nl_cluster *cluster, const char *address) {
 static void list_abandoned(struct nl_abandoned *a) {
     struct nl_cluster *cluster = a->server->cluster;
     char *list = a->server->incarnation.abandoned, *end = list;
-    bool older_returned = false;
     *end = '\0';
     for (size_t i = 0; i < 2 * a->former.count; i++) {
         const char *word =
             i % 2 == 0 ? a->former.nodes[i / 2].name : a->former.nodes[i / 2].address;
-        uint64_t id = find_active_member(cluster, word);
-        const struct nl_node *node = nl_state_node(nl_cluster_state(cluster), id);
-        if (id == 0) {
+        if (find_active_member(cluster, word) == 0) {
             end = stpcpy(stpcpy(end, end > list ? " " : ""), word);
-        } else if (node != NULL && nl_node_rules(node) < NL_FEATURE_MACHINES) {
-            older_returned = true;
         }
     }
-    // Agents receive the list when they connect. With an outdated list they would refuse a member
-    // that is too old to report its incarnation.
-    if (older_returned && !a->older_returned) {
-        nl_sessions_drain(a->server->sessions, "an abandoned node has rejoined", MOVE_GRACE_MS);
-    }
-    a->older_returned = older_returned;
 }
 
 // ---- answers ---------------------------------------------------------------
@@ -172,7 +159,7 @@ static void close_channel(struct probe *p) {
     }
 }
 
-static void on_answer(void *user, const struct nl_rpc_status *status, ProtobufCMessage *reply) {
+static void on_answer(void *user, const struct nl_rpc_status *, ProtobufCMessage *reply) {
     struct probe *p = user;
     struct nl_server *server = p->owner->server;
     bool was_running = p->running;
@@ -180,8 +167,6 @@ static void on_answer(void *user, const struct nl_rpc_status *status, ProtobufCM
     p->ask_at_ms = nl_clock_mono_ms() + ASK_EVERY_MS;
     if (server->cluster != NULL && reply != NULL) {
         p->running = handle_answer(p, (const void *)reply);
-    } else if (server->cluster != NULL && status->code == NL_RPC_INVALID_ARGUMENT) {
-        p->running = server->incarnation.id[0] != '\0' && !is_heard(server->cluster, p->address);
     } else {
         close_channel(p);
     }

@@ -20,8 +20,6 @@ enum {
     ASKED_PER_TICK = 10,  // a new stream with TLS costs its node 2 ms
     NODES_MAX = 32,
     SILENCE_MS_MAX = 2000,
-    // Registrations that were proposed before a change of the feature version arrive within this.
-    UNSAID_MS = 30000,
     BUSY_MS = 100,  // no agent is asked to move while requests wait this long at a node
 };
 
@@ -43,8 +41,6 @@ struct nl_balance {
     uint64_t to_ask;               // so many are still to be asked
     bool logged;                   // the current round has been logged
     uint64_t departures_until_ms;  // an agent that was asked may still be here
-    uint32_t rules;                // the feature version when ask_unsaid last ran
-    uint64_t unsaid_until_ms;      // after this time, no agent has anything to add
 };
 
 struct nl_balance *nl_balance_new(struct nl_server *server) {
@@ -218,31 +214,6 @@ static void ask(struct nl_balance *b, const struct nl_state *state, uint64_t now
     }
 }
 
-// An upgrade of agents before that of the last node: they come once more, so that the state has all
-// that they say of themselves.
-static void ask_unsaid(struct nl_balance *b, const struct nl_state *state, uint64_t now_ms) {
-    struct nl_session *s = nl_sessions_first(b->server->sessions);
-    unsigned left = ASKED_PER_TICK;
-    uint32_t rules = nl_cluster_rules(b->server->cluster, NULL);
-    if (b->n_nodes < 2 || rules < NL_STATE_RULES_HOSTS) {
-        return;
-    }
-    if (rules != b->rules) {
-        b->rules = rules;
-        b->unsaid_until_ms = now_ms + UNSAID_MS;
-    }
-    for (; s != NULL && left > 0 && now_ms < b->unsaid_until_ms; s = s->all_next) {
-        if (s->standby || !nl_session_core_unsaid(s->core, state)) {
-            continue;
-        }
-        b->unsaid_until_ms = now_ms + UNSAID_MS;
-        if (now_ms >= s->moves_until_ms && nl_session_core_movable(s->core)) {
-            ask_one(b, state, s, now_ms);
-            left--;
-        }
-    }
-}
-
 // ---- time ------------------------------------------------------------------
 
 static void on_timer(uv_timer_t *timer) {
@@ -260,7 +231,6 @@ static void on_timer(uv_timer_t *timer) {
     } else if (b->to_ask > 0) {
         ask(b, state, now_ms);
     } else if (now_ms >= b->count_at_ms) {
-        ask_unsaid(b, state, now_ms);
         count(b, state, now_ms);
     }
 }

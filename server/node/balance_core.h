@@ -23,8 +23,8 @@ void nl_balance_depart(struct nl_balance_node *nodes, size_t n, uint64_t own);
 const struct nl_balance_node *nl_balance_place(struct nl_balance_node *nodes, size_t n);
 
 // What became of agents that were asked to go to a node, one at a time. It may take none
-// (agents-max), or be out of their reach (a firewall): agents of earlier versions go to a third
-// node then, which would ask the next one, for ever.
+// (agents-max), or be out of their reach (a firewall). The other nodes then spread the agents among
+// themselves.
 struct nl_balance_way {
     uint64_t look_at_ms;  // whether the one that was asked is there; 0: none was
     unsigned missed;      // in a row

@@ -14,7 +14,6 @@
 #include "common/proto/names.h"
 #include "common/rpc/reason.h"
 #include "common/rpc/relay.h"
-#include "server/auth/auth.h"
 
 enum {
     CALLS_MAX = 256,
@@ -165,17 +164,11 @@ static void on_reply(void *user, const struct nl_rpc_status *status, ProtobufCMe
     free(f);
 }
 
-static const char *method_name(const struct nl_rpc_call *call) {
-    const char *path = nl_rpc_call_method(call), *slash = strrchr(path, '/');
-    return slash != NULL ? slash + 1 : path;
-}
-
-static void fill_metadata(const struct forwarded *f, const char *authorization,
-                          struct nl_rpc_metadata ret[METADATA_MAX]) {
-    static const char *const COPIED[] = {NL_METADATA_TO_NODE, NL_METADATA_REQUEST_ID,
-                                         NL_METADATA_TRACEPARENT, NL_METADATA_TRACESTATE};
+static void fill_metadata(const struct forwarded *f, struct nl_rpc_metadata ret[METADATA_MAX]) {
+    static const char *const COPIED[] = {NL_METADATA_AUTHORIZATION, NL_METADATA_TO_NODE,
+                                         NL_METADATA_REQUEST_ID, NL_METADATA_TRACEPARENT,
+                                         NL_METADATA_TRACESTATE};
     const struct nl_rpc_metadata *credential = nl_cluster_peer_metadata(f->server->cluster);
-    *ret++ = (struct nl_rpc_metadata){NL_METADATA_AUTHORIZATION, authorization};
     *ret++ = (struct nl_rpc_metadata){NL_METADATA_FORWARDED_FOR, nl_rpc_call_peer(f->call)};
     for (; credential->key != NULL; credential++) {
         *ret++ = *credential;
@@ -212,19 +205,14 @@ static int send_request(struct forwarded *f, const struct nl_cluster_peer_status
     struct nl_rpc_channel *channel = member != NULL
                                          ? nl_cluster_peer_channel(f->server->cluster, f->to.id)
                                          : open_own_channel(f);
-    // Older nodes know only this scheme.
-    const char *token = nl_auth_bearer(nl_rpc_call_metadata(f->call, NL_METADATA_AUTHORIZATION));
-    char *authorization = NULL;
-    if (channel == NULL || asprintf(&authorization, "Bearer %s", token != NULL ? token : "") < 0) {
+    if (channel == NULL) {
         return NL_ENOMEM;
     }
-    fill_metadata(f, authorization, metadata);
+    fill_metadata(f, metadata);
     options.withdrawable = !nl_rpc_channel_is_connected(channel);
-    int rv = nl_rpc_unary(channel, &nodelink__v1__control_service__descriptor, method_name(f->call),
-                          &options, request, on_reply, f, &f->peer_call);
-    explicit_bzero(authorization, strlen(authorization));
-    free(authorization);
-    return rv;
+    return nl_rpc_unary(channel, &nodelink__v1__control_service__descriptor,
+                        basename(nl_rpc_call_method(f->call)), &options, request, on_reply, f,
+                        &f->peer_call);
 }
 
 static bool is_known_to_be_silent(const struct nl_cluster_peer_status *member) {
@@ -236,7 +224,8 @@ static void start_forwarding(struct nl_forwarder *forwarder, uint64_t id, struct
     struct nl_server *server = forwarder->server;
     const struct destination *to = find_node(forwarder, id);
     const struct nl_cluster_peer_status *member = find_member(server, id);
-    if (to == NULL || (member == NULL && strcmp(method_name(call), "GetStatus") != 0)) {
+    if (to == NULL ||
+        (member == NULL && strcmp(basename(nl_rpc_call_method(call)), "GetStatus") != 0)) {
         nl_rpc_call_set_reason(call, NL_RPC_REASON_FORWARD_FAILED);
         fail(call, NL_RPC_UNAVAILABLE,
              "failed: node %s could not forward the request: no member has the ID %" PRIu64
@@ -270,7 +259,7 @@ static void start_forwarding(struct nl_forwarder *forwarder, uint64_t id, struct
 
 static bool is_unary(const struct nl_server *server, const struct nl_rpc_call *call) {
     const struct nl_rpc_method *method = server->control_service->methods;
-    while (method->name != NULL && strcmp(method->name, method_name(call)) != 0) {
+    while (method->name != NULL && strcmp(method->name, basename(nl_rpc_call_method(call))) != 0) {
         method++;
     }
     return method->kind == NL_RPC_UNARY;

@@ -83,7 +83,7 @@ void nl_health_report_tick(struct nl_health_report *report, struct nl_server *se
     const struct nl_state *state = nl_cluster_state(server->cluster);
     const struct nl_node *node = nl_state_node(state, nl_cluster_id(server->cluster));
     if (report->proposing || now_ms < report->next_ms || node == NULL ||
-        nl_cluster_rules(server->cluster, NULL) < NL_STATE_RULES_PLANS) {
+        !nl_state_is_supported(state)) {
         return;
     }
     report->next_ms = now_ms + EVERY_MS;

@@ -137,10 +137,9 @@ static void on_pruned(void *user, int result, struct nl_outcome outcome, uint64_
 
 static void prune(struct nl_housekeeping *h, uint64_t now) {
     struct nl_cluster *cluster = h->server->cluster;
-    const struct nl_retention keep =
-        nl_housekeeper_retention(h->server->settings, nl_cluster_rules(cluster, NULL));
+    const struct nl_retention keep = nl_housekeeper_retention(h->server->settings);
     Nodelink__V1__TaskPrune m;
-    if (h->pruning || now < h->next_prune_ms ||
+    if (h->pruning || now < h->next_prune_ms || !nl_state_is_supported(nl_cluster_state(cluster)) ||
         !nl_housekeeper_prune(nl_cluster_state(cluster), nl_cluster_wall_ms(cluster), &keep, &m)) {
         return;
     }

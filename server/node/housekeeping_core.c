@@ -386,13 +386,12 @@ bool nl_housekeeper_next(struct nl_housekeeper *hk, uint64_t now_ms, const struc
     return false;
 }
 
-struct nl_retention nl_housekeeper_retention(const struct nl_settings *settings, uint32_t rules) {
-    return (struct nl_retention){
-        .time_ms = settings->retention_time_ms,
-        .count = settings->retention_count,
-        .specs_bytes_max = rules >= NL_STATE_RULES_TRIM ? settings->specs_max : 0,
-        .failed_time_ms = rules >= NL_STATE_RULES_HOSTS ? settings->retention_failed_ms : 0,
-        .tails_bytes_max = rules >= NL_STATE_RULES_SAFE ? settings->retention_output_size : 0};
+struct nl_retention nl_housekeeper_retention(const struct nl_settings *settings) {
+    return (struct nl_retention){.time_ms = settings->retention_time_ms,
+                                 .count = settings->retention_count,
+                                 .specs_bytes_max = settings->specs_max,
+                                 .failed_time_ms = settings->retention_failed_ms,
+                                 .tails_bytes_max = settings->retention_output_size};
 }
 
 bool nl_housekeeper_prune(const struct nl_state *state, uint64_t wall_ms,

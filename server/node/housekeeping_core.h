@@ -60,14 +60,13 @@ size_t nl_housekeeper_count(const struct nl_housekeeper *hk);
 // What is kept of ended tasks.
 struct nl_retention {
     uint64_t time_ms, count;
-    uint64_t specs_bytes_max;  // of all tasks; 0: no bound, for a node knows none
-    // Of those that failed or timed out a tenth of `count` stay so long, beyond the others. 0: a
-    // node knows nothing of that.
+    uint64_t specs_bytes_max;  // of all tasks; 0: no bound
+    // Of those that failed or timed out a tenth of `count` stay so long, beyond the others. 0:
+    // none.
     uint64_t failed_time_ms;
-    uint64_t tails_bytes_max;  // 0: unchanged, because some node does not support the setting
+    uint64_t tails_bytes_max;  // 0: unchanged
 };
-// The settings, without those that feature version `rules` does not support.
-struct nl_retention nl_housekeeper_retention(const struct nl_settings *settings, uint32_t rules);
+struct nl_retention nl_housekeeper_retention(const struct nl_settings *settings);
 // Which ended tasks are to go or to be trimmed: fills *ret and returns true if there are any.
 // wall_ms: for ages.
 bool nl_housekeeper_prune(const struct nl_state *state, uint64_t wall_ms,

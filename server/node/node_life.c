@@ -15,7 +15,7 @@
 #include "server/agents/wait_reports.h"
 #include "server/node/health_report.h"
 
-enum { TICK_MS = 100, NODE_UP_RETRY_MS = 500, MOVE_GRACE_MS = 2000 };
+enum { TICK_MS = 100, CATCH_UP_TICK_MS = 10, NODE_UP_RETRY_MS = 500, MOVE_GRACE_MS = 2000 };
 
 struct nl_node_life {
     struct nl_server *server;
@@ -221,8 +221,11 @@ static void on_timer(uv_timer_t *timer) {
     nl_cluster_status(life->server->cluster, &status);
     uint64_t now = nl_clock_mono_ms();
     bool up = is_up(life);
-    if (!up && status.leader != 0 && !life->proposing && now >= life->next_try_ms &&
-        !life->server->draining) {
+    if (status.leader != 0 && !nl_cluster_has_caught_up(life->server->cluster)) {
+        // NodeUp waits for the versions of the other members, because they decide its stamp.
+        uv_timer_start(timer, on_timer, CATCH_UP_TICK_MS, TICK_MS);
+    } else if (!up && status.leader != 0 && !life->proposing && now >= life->next_try_ms &&
+               !life->server->draining) {
         propose_up(life, now);
     }
     const char *why = problem(life, &status, text);

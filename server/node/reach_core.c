@@ -5,8 +5,7 @@ enum {
     // A failed node counts as gone within an election timeout and this margin.
     GONE_MARGIN_MS = 500,
     // The leader disconnects the agents of a failed node within node-down-after and this margin. A
-    // node that keeps its agents for longer is alive, even if it seems to be gone: a node of an
-    // earlier version does not report that it still hears it.
+    // node that keeps its agents for longer is alive, even if it seems to be gone from here.
     DOWN_MARGIN_MS = 3000,
     CONNECT_MS = 5000,
 };

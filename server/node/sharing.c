@@ -1,193 +1,141 @@
 #include "server/node/sharing.h"
 
-#include <stdlib.h>
+#include <glib.h>
 #include <string.h>
 
 #include "cluster/state/machines.h"
+#include "common/proto/identity.h"
 #include "common/proto/machine.h"
 #include "common/proto/messages.h"
 
-enum {
-    // The maximum number of agent ids to track. An id is tracked once a new instance of its agent
-    // registers, even after a mere restart. If the table is full, the oldest id is evicted.
-    IDS_MAX = 4096,
-    INSTANCES_MAX = 8,  // per id; a machine may have been cloned several times
-    // How many times an instance that was replaced must register again before the id counts as
-    // shared. A single such registration may just have been delayed.
-    RETURNS_MIN = 2,
-};
-
-// One run of an agent's supervisor on one host.
-struct instance {
-    char *boot_id, *hostname, *address;  // these point into `texts`
-    char texts[];
-};
+// How many times an instance that was replaced must register again before the id counts as shared.
+// A single such registration may just have been delayed.
+constexpr unsigned RETURNS_MIN = 2;
 
 struct shared_id {
-    struct instance *instances[INSTANCES_MAX];  // owned; the most recently registered first
-    size_t n;
+    char *id;
+    // The last two instances, the most recent one first. Their texts are owned, or NULL if unused.
+    Nodelink__V1__AgentHost hosts[NL_SHARING_HOSTS], *pointers[NL_SHARING_HOSTS];
+    char *boot_ids[NL_SHARING_HOSTS];
     unsigned returns;
-    uint32_t machine;  // the number of the refused machine that is instances[1]; 0: none is
     uint64_t changed_ms;
-    Nodelink__V1__AgentHost hosts[NL_SHARING_HOSTS];  // hosts of the most recent instances
-    Nodelink__V1__AgentHost *pointers[NL_SHARING_HOSTS];
-    char id[];
 };
 
 struct nl_sharing {
-    struct shared_id *ids[IDS_MAX];  // owned, sorted by id
-    size_t n;
+    GTree *ids;  // of struct shared_id, by id
+    uint64_t swept_ms;
 };
 
-struct nl_sharing *nl_sharing_new(void) {
-    return calloc(1, sizeof(struct nl_sharing));
+static void free_instance(struct shared_id *id, size_t at) {
+    g_free(id->hosts[at].hostname);
+    g_free(id->hosts[at].address);
+    g_free(id->boot_ids[at]);
 }
 
-static void remove_id(struct nl_sharing *sharing, size_t at) {
-    struct shared_id *id = sharing->ids[at];
-    sharing->n--;
-    memmove(&sharing->ids[at], &sharing->ids[at + 1], (sharing->n - at) * sizeof(void *));
-    for (size_t i = 0; i < id->n; i++) {
-        free(id->instances[i]);
-    }
-    free(id);
+static void free_id(void *value) {
+    struct shared_id *id = value;
+    free_instance(id, 0);
+    free_instance(id, 1);
+    g_free(id->id);
+    g_free(id);
+}
+
+static int compare_ids(const void *a, const void *b, void *) {
+    return strcmp(a, b);
+}
+
+struct nl_sharing *nl_sharing_new(void) {
+    struct nl_sharing *sharing = g_new0(struct nl_sharing, 1);
+    sharing->ids = g_tree_new_full(compare_ids, nullptr, nullptr, free_id);
+    return sharing;
 }
 
 void nl_sharing_free(struct nl_sharing *sharing) {
-    while (sharing != NULL && sharing->n > 0) {
-        remove_id(sharing, sharing->n - 1);
+    if (sharing != nullptr) {
+        g_tree_destroy(sharing->ids);
+        g_free(sharing);
     }
-    free(sharing);
 }
 
-// Returns the id's index, or the index at which to insert it.
-static size_t find_id_position(const struct nl_sharing *sharing, const char *agent_id) {
-    size_t low = 0, high = sharing->n;
-    while (low < high) {
-        size_t middle = (low + high) / 2;
-        if (strcmp(sharing->ids[middle]->id, agent_id) < 0) {
-            low = middle + 1;
-        } else {
-            high = middle;
+// Returns the first entry after `agent_id`, or NULL.
+static struct shared_id *next_id(const struct nl_sharing *sharing, const char *agent_id) {
+    GTreeNode *node = g_tree_upper_bound(sharing->ids, agent_id);
+    return node != nullptr ? g_tree_node_value(node) : nullptr;
+}
+
+static bool has_expired(const struct shared_id *id, uint64_t now_ms) {
+    return now_ms - id->changed_ms >= NL_SHARING_FORGET_MS;
+}
+
+static struct shared_id *find_id(const struct nl_sharing *sharing, uint64_t now_ms,
+                                 const char *agent_id) {
+    struct shared_id *id = g_tree_lookup(sharing->ids, agent_id);
+    return id != nullptr && !has_expired(id, now_ms) ? id : nullptr;
+}
+
+// Returns the number of the refused machine that is the second host, or 0.
+static uint32_t refused_machine(const struct shared_id *id) {
+    return id != nullptr ? id->hosts[1].machine : 0;
+}
+
+static bool is_shared(const struct shared_id *id) {
+    return id != nullptr && (id->returns >= RETURNS_MIN || refused_machine(id) != 0);
+}
+
+static void remove_expired(struct nl_sharing *sharing, uint64_t now_ms) {
+    sharing->swept_ms = now_ms;
+    for (struct shared_id *id = next_id(sharing, ""), *next; id != nullptr; id = next) {
+        next = next_id(sharing, id->id);
+        if (has_expired(id, now_ms)) {
+            g_tree_remove(sharing->ids, id->id);
         }
     }
-    return low;
 }
 
-static struct shared_id *find_id(const struct nl_sharing *sharing, const char *agent_id) {
-    size_t at = find_id_position(sharing, agent_id);
-    bool found = at < sharing->n && strcmp(sharing->ids[at]->id, agent_id) == 0;
-    return found ? sharing->ids[at] : NULL;
+// Replaces any earlier entry of the agent with an empty one.
+static struct shared_id *add_id(struct nl_sharing *sharing, uint64_t now_ms, const char *agent_id) {
+    if (now_ms - sharing->swept_ms >= NL_SHARING_FORGET_MS) {
+        remove_expired(sharing, now_ms);
+    }
+    struct shared_id *id = g_new(struct shared_id, 1);
+    *id = (struct shared_id){
+        .id = g_strdup(agent_id), .pointers = {&id->hosts[0], &id->hosts[1]}, .changed_ms = now_ms};
+    g_tree_replace(sharing->ids, id->id, id);
+    return id;
 }
 
-static bool is_shared(const struct shared_id *id, uint64_t now_ms) {
-    return (id->returns >= RETURNS_MIN || id->machine != 0) &&
-           now_ms - id->changed_ms < NL_SHARING_FORGET_MS;
+static void push_instance(struct shared_id *id, const char *boot_id, const char *hostname,
+                          const char *address) {
+    free_instance(id, 1);
+    id->hosts[1] = id->hosts[0];
+    id->boot_ids[1] = id->boot_ids[0];
+    nodelink__v1__agent_host__init(&id->hosts[0]);
+    id->hosts[0].hostname = g_strdup(nl_message_text(hostname));
+    id->hosts[0].address = g_strdup(nl_message_text(address));
+    id->boot_ids[0] = g_strdup(nl_message_text(boot_id));
 }
 
 // ---- registrations ---------------------------------------------------------
 
-static struct instance *instance_new(const char *boot_id, const char *hostname,
-                                     const char *address) {
-    const char *texts[] = {nl_message_text(boot_id), nl_message_text(hostname),
-                           nl_message_text(address)};
-    size_t sizes[] = {strlen(texts[0]) + 1, strlen(texts[1]) + 1, strlen(texts[2]) + 1};
-    struct instance *instance = malloc(sizeof *instance + sizes[0] + sizes[1] + sizes[2]);
-    if (instance == NULL) {
-        return NULL;
-    }
-    instance->boot_id = memcpy(instance->texts, texts[0], sizes[0]);
-    instance->hostname = memcpy(instance->boot_id + sizes[0], texts[1], sizes[1]);
-    instance->address = memcpy(instance->hostname + sizes[1], texts[2], sizes[2]);
-    return instance;
-}
-
-// Removes expired ids and, if that is not enough, the oldest one.
-static void evict_old_ids(struct nl_sharing *sharing, uint64_t now_ms) {
-    size_t oldest = 0;
-    for (size_t i = sharing->n; i-- > 0;) {
-        if (now_ms - sharing->ids[i]->changed_ms >= NL_SHARING_FORGET_MS) {
-            remove_id(sharing, i);
-        }
-    }
-    for (size_t i = 1; i < sharing->n; i++) {
-        oldest = sharing->ids[i]->changed_ms < sharing->ids[oldest]->changed_ms ? i : oldest;
-    }
-    if (sharing->n == IDS_MAX) {
-        remove_id(sharing, oldest);
-    }
-}
-
-// Finds or creates the entry. NULL: no memory.
-static struct shared_id *find_or_add_id(struct nl_sharing *sharing, uint64_t now_ms,
-                                        const char *agent_id) {
-    struct shared_id *id = find_id(sharing, agent_id);
-    if (id != NULL && now_ms - id->changed_ms < NL_SHARING_FORGET_MS) {
-        id->changed_ms = now_ms;
-        return id;
-    }
-    evict_old_ids(sharing, now_ms);
-    size_t size = strlen(agent_id) + 1;
-    id = calloc(1, sizeof *id + size);
-    if (id == NULL) {
-        return NULL;
-    }
-    memcpy(id->id, agent_id, size);
-    id->changed_ms = now_ms;
-    size_t at = find_id_position(sharing, agent_id);
-    memmove(&sharing->ids[at + 1], &sharing->ids[at], (sharing->n - at) * sizeof(void *));
-    sharing->ids[at] = id;
-    sharing->n++;
-    return id;
-}
-
-// Moves the instance to the front of the id's list. It replaces its own earlier entry or, if the
-// list is full, the oldest entry.
-static void move_instance_to_front(struct shared_id *id, struct instance *instance) {
-    size_t at = 0;
-    while (at < id->n && (strcmp(id->instances[at]->boot_id, instance->boot_id) != 0 ||
-                          strcmp(id->instances[at]->hostname, instance->hostname) != 0)) {
-        at++;
-    }
-    id->returns += at > 0 && at < id->n;
-    if (at == INSTANCES_MAX) {
-        at--;
-    }
-    if (at == id->n) {
-        id->n++;
-    } else {
-        free(id->instances[at]);
-    }
-    memmove(&id->instances[1], &id->instances[0], at * sizeof id->instances[0]);
-    id->instances[0] = instance;
-}
-
-static void fill_hosts(struct shared_id *id) {
-    for (size_t i = 0; i < NL_SHARING_HOSTS && i < id->n; i++) {
-        nodelink__v1__agent_host__init(&id->hosts[i]);
-        id->hosts[i].hostname = id->instances[i]->hostname;
-        id->hosts[i].address = id->instances[i]->address;
-        id->pointers[i] = &id->hosts[i];
-    }
-    id->hosts[1].machine = id->machine;
+static bool is_instance(const struct shared_id *id, size_t at, const struct nl_agent *agent) {
+    return g_strcmp0(id->boot_ids[at], nl_message_text(agent->boot_id)) == 0 &&
+           g_strcmp0(id->hosts[at].hostname, nl_message_text(agent->hostname)) == 0;
 }
 
 bool nl_sharing_on_register(struct nl_sharing *sharing, uint64_t now_ms,
                             const struct nl_agent *agent) {
-    const struct shared_id *known = find_id(sharing, agent->id);
-    if (known != NULL && known->machine != 0 && is_shared(known, now_ms)) {
+    struct shared_id *id = find_id(sharing, now_ms, agent->id);
+    if (id == nullptr && nl_identity_holder(agent->machines) == nullptr) {
+        id = add_id(sharing, now_ms, agent->id);
+    }
+    if (id == nullptr || refused_machine(id) != 0 || is_instance(id, 0, agent)) {
         return false;
     }
-    struct instance *instance = instance_new(agent->boot_id, agent->hostname, agent->address);
-    struct shared_id *id = instance != NULL ? find_or_add_id(sharing, now_ms, agent->id) : NULL;
-    if (id == NULL) {
-        free(instance);  // out of memory; a later registration can still reveal the sharing
-        return false;
-    }
-    bool was_shared = is_shared(id, now_ms);
-    move_instance_to_front(id, instance);
-    fill_hosts(id);
-    return !was_shared && is_shared(id, now_ms);
+    bool was_shared = is_shared(id);
+    id->returns += is_instance(id, 1, agent);
+    id->changed_ms = now_ms;
+    push_instance(id, agent->boot_id, agent->hostname, agent->address);
+    return !was_shared && is_shared(id);
 }
 
 // ---- refused machines ------------------------------------------------------
@@ -220,38 +168,26 @@ static const Nodelink__V1__MachineRecord *find_refused(const Nodelink__V1__Agent
 bool nl_sharing_on_agent(struct nl_sharing *sharing, uint64_t now_ms, const struct nl_agent *agent,
                          uint64_t state_ms) {
     const Nodelink__V1__MachineRecord *refused = find_refused(agent->machines, state_ms);
-    struct shared_id *id = find_id(sharing, agent->id);
-    bool had_machine = id != NULL && id->machine != 0;
-    bool was_reported = had_machine && is_shared(id, now_ms);
-    if (id != NULL &&
-        (refused != NULL || (had_machine && !lists_machine(agent->machines, id->machine)))) {
-        remove_id(sharing, find_id_position(sharing, agent->id));
-    }
-    if (refused == NULL) {
+    uint32_t reported = refused_machine(find_id(sharing, now_ms, agent->id));
+    if (refused == nullptr) {
+        if (reported != 0 && !lists_machine(agent->machines, reported)) {
+            g_tree_remove(sharing->ids, agent->id);
+        }
         return false;
     }
-    struct instance *holder = instance_new(agent->boot_id, agent->hostname, agent->address);
-    struct instance *copy = instance_new(NULL, refused->machine->hostname, refused->address);
-    id = holder != NULL && copy != NULL ? find_or_add_id(sharing, now_ms, agent->id) : NULL;
-    if (id == NULL) {
-        free(holder);  // out of memory; the next attempt is reported instead
-        free(copy);
-        return false;
-    }
-    id->instances[0] = holder;
-    id->instances[1] = copy;
-    id->n = NL_SHARING_HOSTS;
-    id->machine = refused->number;
-    fill_hosts(id);
-    return !was_reported;
+    struct shared_id *id = add_id(sharing, now_ms, agent->id);
+    push_instance(id, nullptr, refused->machine->hostname, refused->address);
+    push_instance(id, agent->boot_id, agent->hostname, agent->address);
+    id->hosts[1].machine = refused->number;
+    return reported == 0;
 }
 
 // ---- queries ---------------------------------------------------------------
 
 size_t nl_sharing_hosts(const struct nl_sharing *sharing, uint64_t now_ms, const char *agent_id,
                         Nodelink__V1__AgentHost ***ret) {
-    struct shared_id *id = find_id(sharing, agent_id);
-    if (id == NULL || !is_shared(id, now_ms)) {
+    struct shared_id *id = find_id(sharing, now_ms, agent_id);
+    if (!is_shared(id)) {
         return 0;
     }
     *ret = id->pointers;
@@ -261,10 +197,11 @@ size_t nl_sharing_hosts(const struct nl_sharing *sharing, uint64_t now_ms, const
 size_t nl_sharing_list(const struct nl_sharing *sharing, uint64_t now_ms, const char **ret_ids,
                        size_t max) {
     size_t n = 0;
-    for (size_t i = 0; i < sharing->n; i++) {
-        if (is_shared(sharing->ids[i], now_ms)) {
+    for (struct shared_id *id = next_id(sharing, ""); id != nullptr;
+         id = next_id(sharing, id->id)) {
+        if (is_shared(id) && !has_expired(id, now_ms)) {
             if (n < max) {
-                ret_ids[n] = sharing->ids[i]->id;
+                ret_ids[n] = id->id;
             }
             n++;
         }

@@ -3,8 +3,8 @@
 // caller supplies monotonic time.
 //
 // Normally the state machine refuses the copy, and this module only notes that. It can't do so if
-// either agent is of version 0.2.0. The two then keep taking over each other's stream, which each
-// node detects for itself, in memory.
+// either agent reports no machine, like a stock agent. The two then keep taking over each other's
+// stream, which each node detects for itself, in memory.
 //
 // An instance is one run of an agent on one host: a restart creates a new instance, but a move to
 // another node does not. An id is shared if an instance registers again after another one did.
@@ -25,7 +25,7 @@
 
 struct nl_sharing;
 
-struct nl_sharing *nl_sharing_new(void);  // NULL: no memory
+struct nl_sharing *nl_sharing_new(void);
 void nl_sharing_free(struct nl_sharing *sharing);
 
 // Call this for an agent effect that has `other_instance` set. Returns true if this registration

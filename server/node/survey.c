@@ -7,6 +7,7 @@
 #include "cluster/cluster.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/base/secret.h"
 #include "common/base/text.h"
 #include "common/health/quorum.h"
 #include "common/proto/messages.h"
@@ -56,10 +57,7 @@ static void survey_free(struct survey *s) {
     if (s->local_read != NULL) {
         nl_rpc_call_unref(s->local_read);
     }
-    if (s->bearer != NULL) {
-        explicit_bzero(s->bearer, strlen(s->bearer));
-    }
-    free(s->bearer);
+    nl_free_secret(s->bearer);
     free(s);
 }
 

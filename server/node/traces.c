@@ -92,18 +92,13 @@ static void take_random_bytes(struct nl_traces *t, uint8_t *out, size_t len) {
 
 char *nl_traces_begin(struct nl_traces *t, const char *given, const char *state,
                       const char *task_id, struct nl_traced *ret) {
-    const struct nl_cluster *cluster = t->server->cluster;
-    *ret = (struct nl_traced){.begun_ns = nl_clock_wall_ns()};
+    *ret = (struct nl_traced){.begun_ns = nl_clock_wall_ns(), .stores_state = true};
     bool has_parent = nl_traceparent_parse(given, &ret->parent);
-    // Do not trace until the cluster's feature version allows it. Older nodes would treat a
-    // repeated submission with another traceparent as a different task.
-    if ((!has_parent && t->exporter == NULL) || cluster == NULL ||
-        nl_cluster_rules(cluster, NULL) < NL_STATE_RULES_HOSTS) {
+    if (!has_parent && t->exporter == NULL) {
         *ret = (struct nl_traced){0};
         return ret->text;
     }
     nl_tracestate_normalize(has_parent ? state : NULL, ret->state);
-    ret->stores_state = nl_cluster_rules(cluster, NULL) >= NL_FEATURE_TRACE_STATE;
     if (t->exporter == NULL) {
         nl_traceparent_format(&ret->parent, ret->text);
         return ret->text;

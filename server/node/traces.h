@@ -30,7 +30,7 @@ struct nl_traced {
     uint64_t begun_ns;  // wall clock
     char text[NL_TRACEPARENT_SIZE];
     char state[NL_TRACESTATE_SIZE];  // the client's tracestate, normalized
-    bool stores_state;               // the feature version allows storing it with the task
+    bool stores_state;               // the task has room for it
 };
 // Starts tracing a submission. Returns the traceparent to store with the task, or "". The returned
 // string points into `ret`. `given` is the client's traceparent or NULL, and is ignored if

@@ -127,8 +127,7 @@ static void make_web_ui_link(const struct nl_server *server, const Notification 
     char base[NL_WEB_URL_SIZE];
     nl_web_url(server, base);
     out[0] = '\0';
-    if (base[0] == '\0' || (n->run[0] == '\0' && n->schedule[0] == '\0') ||
-        !nl_state_has_plans(nl_cluster_state(server->cluster))) {
+    if (base[0] == '\0' || (n->run[0] == '\0' && n->schedule[0] == '\0')) {
         return;
     }
     if (n->n_others > 0) {
@@ -296,7 +295,8 @@ static void on_timer(uv_timer_t *timer) {
     if (now_ms != 0) {
         nl_disk_alarm_tick(&notifier->disk_alarm, notifier->server, &notifier->key);
     }
-    if (notifier->leads && now_ms != 0) {
+    if (notifier->leads && now_ms != 0 &&
+        nl_state_is_supported(nl_cluster_state(notifier->server->cluster))) {
         start_due_attempts(notifier, now_ms);
     }
     for (size_t i = 0; i < NL_NOTIFY_TARGETS_MAX; i++) {

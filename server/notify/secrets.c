@@ -1,6 +1,5 @@
 #include "server/notify/secrets.h"
 
-#include <openssl/evp.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -69,7 +68,7 @@ static int sign_with_key(const char *key, const char *content, char out[DIGEST_T
     bool valid = len >= KEY_BYTES_MIN && len <= KEY_BYTES_MAX;
     if (valid) {
         nl_hmac_sha256(bytes, len, content, strlen(content), digest);
-        EVP_EncodeBlock((uint8_t *)out, digest, sizeof digest);
+        nl_base64_encode(digest, sizeof digest, out);
     }
     explicit_bzero(bytes, len);
     free(bytes);

@@ -40,10 +40,6 @@ static int validate_notify_settings(const struct nl_state *state,
     if (notify->after > AFTER_MAX) {
         return refuse(why, "notify: after must be at most %d", AFTER_MAX);
     }
-    if (notify->stuck_ms != 0 && !nl_state_has_plans(state)) {
-        return refuse(why,
-                      "notify: some nodes are too old to report stuck runs; upgrade all nodes");
-    }
     for (size_t i = 0; i < notify->n_targets; i++) {
         const char *name = notify->targets[i];
         if (nl_state_target(state, name) == NULL) {

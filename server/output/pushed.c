@@ -123,7 +123,7 @@ int nl_output_stock_open(struct nl_server *server, struct nl_stock_task *task,
         return NL_ENOMEM;
     }
     *r = (struct stock_reader){
-        .base = {.credit = on_credit, .close = on_close, .now = request->now},
+        .base = {.credit = on_credit, .close = on_close},
         .server = server,
         .task = task,
         .listener = {.changed = on_changed, .gone = on_gone},

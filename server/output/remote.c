@@ -1,5 +1,4 @@
-// The other node sends up to the limit that this one announces. An older node ignores the limit.
-// HTTP/2 flow control holds it back instead: the call is paused while the consumer owes a window.
+// The other node sends up to the limit that this one announces.
 #include "server/output/remote.h"
 
 #include <stdlib.h>
@@ -16,8 +15,6 @@ struct remote_reader {
     struct nl_output_reader base;
     struct nl_rpc_call *call;  // a reference; NULL when it is over
     uint64_t node;
-    size_t owed;  // bytes delivered and not given back
-    bool paused;
     struct nl_window window;
     uint64_t limit_told;
     Nodelink__V1__OutputAck ack;
@@ -55,13 +52,8 @@ static void on_acknowledge(struct nl_output_reader *reader, const uint64_t offse
 
 static void on_credit(struct nl_output_reader *reader, size_t bytes) {
     struct remote_reader *r = NL_CONTAINER(reader, struct remote_reader, base);
-    r->owed -= bytes < r->owed ? bytes : r->owed;
     nl_window_advance(&r->window, r->window.done + bytes, nl_clock_mono_ms());
     send_progress(r->call, r);
-    if (r->paused && r->owed < NL_OUTPUT_WINDOW / 2 && r->call != NULL) {
-        r->paused = false;
-        nl_rpc_call_resume(r->call);
-    }
 }
 
 static void on_close(struct nl_output_reader *reader) {
@@ -74,22 +66,13 @@ static void on_close(struct nl_output_reader *reader) {
 
 static bool deliver(struct remote_reader *r, enum nl_stream stream, uint64_t offset,
                     ProtobufCBinaryData data) {
-    if (data.len == 0) {
-        return true;
-    }
-    r->owed += data.len;
-    if (r->owed >= NL_OUTPUT_WINDOW && !r->paused) {
-        r->paused = true;
-        nl_rpc_call_pause(r->call);
-    }
-    return nl_output_deliver(&r->base, stream, offset, data.data, data.len);
+    return data.len == 0 || nl_output_deliver(&r->base, stream, offset, data.data, data.len);
 }
 
 static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     (void)call;
     struct remote_reader *r = user;
     const Nodelink__V1__PeerOutputEvent *event = (const void *)message;
-    r->base.now = event->now;
     bool here = deliver(r, NL_STDOUT, event->stdout_offset, event->stdout) &&
                 deliver(r, NL_STDERR, event->stderr_offset, event->stderr) &&
                 (!event->stdout_closed || nl_output_stdout_closed(&r->base));

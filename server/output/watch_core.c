@@ -14,18 +14,12 @@ enum {
     RETRY_MS_MAX = 1000,
     QUICK_RETRIES = 6,  // after an agent has moved; the first comes after 15 ms
     FAILURES_MAX = 30,  // in a row, of an ended task whose agent is there: about half a minute
-    // no_follow, from an agent or node that may not know NL_OUTPUT_NOW: nothing for so long means
-    // that this is all there is now.
-    FIRST_MS = 3000,  // before the first bytes: it may be slow
-    QUIET_MS = 300,   // after bytes that don't say that the end comes
 };
 
 void nl_watch_core_init(struct nl_watch_core *w, bool output, bool no_follow,
                         const uint64_t offset[2]) {
-    *w = (struct nl_watch_core){.output = output,
-                                .no_follow = no_follow,
-                                .next = {offset[0], offset[1]},
-                                .quiet_at_ms = UINT64_MAX};
+    *w = (struct nl_watch_core){
+        .output = output, .no_follow = no_follow, .next = {offset[0], offset[1]}};
 }
 
 void nl_watch_core_verify(struct nl_watch_core *w) {
@@ -137,10 +131,9 @@ void nl_watch_core_task(struct nl_watch_core *w, const struct nl_task *task, boo
     w->lost = agent_lost;
 }
 
-enum nl_watch_chunk nl_watch_core_chunk(struct nl_watch_core *w, uint64_t now_ms, int stream,
-                                        uint64_t *offset, const uint8_t **data, size_t *len) {
+enum nl_watch_chunk nl_watch_core_chunk(struct nl_watch_core *w, int stream, uint64_t *offset,
+                                        const uint8_t **data, size_t *len) {
     uint64_t next = w->next[stream];
-    w->quiet_at_ms = w->now_comes ? UINT64_MAX : now_ms + QUIET_MS;
     if (*offset > next) {
         return NL_WATCH_HOLE;
     }
@@ -160,10 +153,9 @@ enum nl_watch_chunk nl_watch_core_chunk(struct nl_watch_core *w, uint64_t now_ms
     return first && NL_FAILPOINT("planted.chunk_dropped") ? NL_WATCH_OLD : NL_WATCH_NEW;
 }
 
-void nl_watch_core_opened(struct nl_watch_core *w, uint64_t now_ms) {
+void nl_watch_core_opened(struct nl_watch_core *w) {
     w->open = true;
     w->away = w->complete = false;
-    w->quiet_at_ms = w->now_comes ? UINT64_MAX : now_ms + FIRST_MS;
 }
 
 static void retry_after(struct nl_watch_core *w, uint64_t now_ms, uint64_t delay_ms) {
@@ -308,8 +300,7 @@ static enum nl_watch_todo next_of_attempt(const struct nl_watch_core *w, uint64_
         return NL_WATCH_END;
     }
     if (w->open) {
-        bool quiet = w->no_follow && !w->terminal && now_ms >= w->quiet_at_ms;
-        return quiet ? NL_WATCH_END : NL_WATCH_WAIT;
+        return NL_WATCH_WAIT;
     }
     if (is_withheld(w) && !w->withheld_told) {
         return NL_WATCH_CUT;
@@ -402,11 +393,8 @@ bool nl_watch_core_totals(const struct nl_watch_core *w, uint64_t ret[2]) {
 }
 
 uint64_t nl_watch_core_deadline(const struct nl_watch_core *w) {
-    if (!w->output || w->gone) {
+    if (!w->output || w->gone || w->open) {
         return UINT64_MAX;
-    }
-    if (w->open) {
-        return w->no_follow && !w->terminal ? w->quiet_at_ms : UINT64_MAX;
     }
     return w->started && !(w->complete && !w->terminal) ? w->retry_at_ms : UINT64_MAX;
 }

@@ -33,10 +33,9 @@ struct nl_watch_core {
     bool open, complete, gone, away;
     uint32_t failures;       // since the last byte
     uint32_t quick_retries;  // how many of the next retry delays are shortened
-    bool now_comes;          // it is known to end with NL_OUTPUT_NOW: set before its chunks
     bool counted;            // it has said how much there is: so[]
     uint64_t so[2];
-    uint64_t retry_at_ms, quiet_at_ms;
+    uint64_t retry_at_ms;
     char why[128];  // why the output is gone or away
 };
 
@@ -56,8 +55,8 @@ void nl_watch_core_task(struct nl_watch_core *w, const struct nl_task *task, boo
 enum nl_watch_chunk { NL_WATCH_NEW, NL_WATCH_OLD, NL_WATCH_HOLE };
 // NEW: data, len and offset are cut to what was not delivered, and count as delivered now.
 // HOLE: bytes before it are missing; the source must be opened anew.
-enum nl_watch_chunk nl_watch_core_chunk(struct nl_watch_core *w, uint64_t now_ms, int stream,
-                                        uint64_t *offset, const uint8_t **data, size_t *len);
+enum nl_watch_chunk nl_watch_core_chunk(struct nl_watch_core *w, int stream, uint64_t *offset,
+                                        const uint8_t **data, size_t *len);
 
 // Bytes that are not there any more: from next to `to`.
 struct nl_watch_gap {
@@ -65,7 +64,7 @@ struct nl_watch_gap {
 };
 
 // The source is open from here on.
-void nl_watch_core_opened(struct nl_watch_core *w, uint64_t now_ms);
+void nl_watch_core_opened(struct nl_watch_core *w);
 // It could not be opened: its agent is away (NL_EAGAIN), or nobody has it (NL_EGAP), or another
 // error that passes.
 void nl_watch_core_not_opened(struct nl_watch_core *w, uint64_t now_ms, int result);

@@ -13,6 +13,7 @@
 #include "cluster/state/notify.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/secret.h"
 #include "common/config/textfile.h"
 #include "common/tls/renew.h"
 #include "common/tls/retired.h"
@@ -33,13 +34,6 @@ static const char *build_path(const struct nl_cluster_dir *d, const char *name,
 static bool has_file(const struct nl_cluster_dir *d, const char *name) {
     char path[PATH_MAX];
     return access(build_path(d, name, path), F_OK) == 0;
-}
-
-static void free_secret(char *secret) {
-    if (secret != NULL) {
-        explicit_bzero(secret, strlen(secret));
-    }
-    free(secret);
 }
 
 // ---- node files ------------------------------------------------------------
@@ -339,8 +333,8 @@ void nl_cluster_dir_close(struct nl_cluster_dir *d) {
         nl_node_file_close(&d->files[i].node);
     }
     free(d->files);
-    free_secret(d->secret);
-    free_secret(d->admin_token);
+    nl_free_secret(d->secret);
+    nl_free_secret(d->admin_token);
     nl_tls_pair_free(&d->ca);
     *d = (struct nl_cluster_dir){0};
 }

@@ -7,6 +7,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/secret.h"
 #include "common/base/text.h"
 #include "common/config/config.h"
 #include "common/contexts/contexts.h"
@@ -415,10 +416,7 @@ static int finish_repeated_init(const struct init *s) {
         same = node.settings != NULL && strstr(node.settings, STRICT_SETTING) != NULL;
     }
     bool added = same && save_client_context(s, node.ca, token) == NL_OK;
-    if (token != NULL) {
-        explicit_bzero(token, strlen(token));
-    }
-    free(token);
+    nl_free_secret(token);
     free(token_path);
     free(node_path);
     nl_node_file_close(&node);

@@ -15,6 +15,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/safe_text.h"
+#include "common/base/secret.h"
 #include "common/config/command.h"
 #include "common/config/value.h"
 #include "common/contexts/node_address.h"
@@ -359,10 +360,7 @@ int nl_setup_rejoin(int argc, char **argv) {
     rc = rc == 0 ? check_certificate(&r) : rc;
     nl_setup_find_owner(&r.settings, &r.uid, &r.gid);
     rc = rc == 0 ? rejoin_cluster(&r) : rc;
-    if (r.secret != NULL) {
-        explicit_bzero(r.secret, strlen(r.secret));
-    }
-    free(r.secret);
+    nl_free_secret(r.secret);
     nl_settings_close(&r.settings);
     return rc;
 }

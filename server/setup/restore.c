@@ -267,8 +267,7 @@ static int choose_members(struct restore *r, const struct nl_backup_members *was
 // An incarnation ID identifies one restore of a cluster. It consists of a prefix, a tag for its
 // form, and a "binding": a tag derived from the backup's checksum and the member IDs. The form is
 // "printed" (shown to the operator) or "stored" (written to the data directory). The two forms
-// differ so that a node restored by an earlier release cannot join nodes restored by this one.
-// Earlier releases restore a backup to a different state, and store the ID exactly as it is given.
+// must stay as they are, because nodes that 0.5.0 and this version restore must get the same ID.
 static const char PRINTED[] = "printed", STORED[] = "stored";
 enum { PREFIX_LEN = 10, MARK_LEN = 6, BINDING_LEN = 10 };
 enum { INCARNATION_LEN = PREFIX_LEN + MARK_LEN + BINDING_LEN };
@@ -338,10 +337,6 @@ static int choose_incarnation(const struct restore *r, const struct nl_cluster_r
     set_form(id, STORED);
     const char *binding = set_binding(id, r, restore->members, restore->n_members);
     if (!bound || strcmp(binding, given + PREFIX_LEN + MARK_LEN) == 0) {
-        return 0;
-    }
-    // Release a35e927 bound its incarnation IDs only to the backup.
-    if (strcmp(set_binding(id, r, NULL, 0), given + PREFIX_LEN + MARK_LEN) == 0) {
         return 0;
     }
     char names[512];

@@ -260,7 +260,7 @@ static int add_settings_of_file(struct job *j) {
     char *argv[] = {"restore", NULL}, *text = NULL;
     int rv = nl_textfile_read(j->settings_file, CONF_MAX, &text);
     if (rv != NL_OK) {
-        return fail(2, "--settings %s: %s", j->settings_file, nl_strerror(rv));
+        return fail(2, "--settings %s: %s", j->settings_file, nl_textfile_problem(rv));
     }
     rv = nl_settings_load(&parsed, j->settings_file, 1, argv, NULL, &error);
     nl_settings_close(&parsed);

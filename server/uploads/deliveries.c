@@ -39,7 +39,6 @@ struct delivery {
     bool full;         // the agent's stream has no room
     bool ended;        // all data was sent
     bool probed;       // the agent has answered the probe for an orphan
-    bool unsure;       // the agent is too old to report whether the orphan has all its input
     UT_hash_handle hh;
 };
 
@@ -131,10 +130,6 @@ static void on_upload_data(void *user, const uint8_t *data, size_t len, bool end
 static void on_upload_broken(void *user, const char *why) {
     struct delivery *d = user;
     char text[400];
-    if (d->unsure) {
-        free_delivery(d);  // the orphan may not need the upload any more
-        return;
-    }
     if (d->probed) {
         nl_text_format(text, sizeof text, INCOMPLETE_INPUT ": %s", why);
         why = text;
@@ -162,8 +157,11 @@ static void on_probe_answered(void *user, const Nodelink__V1__InputTaken *taken)
         nl_log(NL_LOG_INFO, "files", "an orphan needs no more input", "task", d->task_id, NULL);
         return;
     }
+    if (taken->end == NODELINK__V1__INPUT_TAKEN__END__OPEN) {
+        free_delivery(d);  // an outdated agent; it stops an orphan without a client by itself
+        return;
+    }
     d->probed = taken->end != NODELINK__V1__INPUT_TAKEN__END__AWAY;
-    d->unsure = taken->end == NODELINK__V1__INPUT_TAKEN__END__OPEN;
     reopen_input(d);
 }
 
@@ -176,7 +174,7 @@ static void on_input_acknowledged(void *user, const Nodelink__V1__InputTaken *ta
             cancel_undeliverable_task(d, taken->message);
             return;
         case NODELINK__V1__INPUT_TAKEN__END__AWAY:
-            d->probed = d->unsure = false;
+            d->probed = false;
             reopen_input(d);
             return;
         default:  // the task takes no more input and will end
@@ -249,13 +247,11 @@ static void update_delivery(struct delivery *d) {
                                      : NULL;
     bool ours = false;
     struct nl_session *session = task != NULL ? find_agent_session(deliveries, task, &ours) : NULL;
-    bool streamed = ours && task->spec->upload[0] == '\0';
-    // An old agent stops the orphan itself, when it has had no client for its unattended_ms.
-    if (!ours || (streamed && d->unsure)) {
+    if (!ours) {
         free_delivery(d);
         return;
     }
-    if (streamed && d->probed) {
+    if (task->spec->upload[0] == '\0' && d->probed) {
         cancel_undeliverable_task(d, INCOMPLETE_INPUT);
         return;
     }

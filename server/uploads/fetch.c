@@ -190,8 +190,7 @@ static void on_call_closed(struct nl_rpc_call *call, void *user,
         free_if_idle(f);
         return;
     }
-    f->unreached =
-        f->unreached || (status->code != NL_RPC_NOT_FOUND && status->code != NL_RPC_UNIMPLEMENTED);
+    f->unreached = f->unreached || status->code != NL_RPC_NOT_FOUND;
     // If a disk write is in progress, the next node is tried only after that write ends.
     if (!f->upload->writing) {
         uv_timer_start(&f->timer, on_timer, 0, 0);

@@ -14,6 +14,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
+#include "common/base/io.h"
 #include "common/base/log.h"
 #include "common/base/text.h"
 #include "server/node/node_life.h"
@@ -318,18 +319,12 @@ static void write_piece(struct job *job) {
         job->result = -ENOSPC;
         return;
     }
-    size_t done = 0;
-    while (done < job->len) {
-        ssize_t n =
-            pwrite(job->upload->fd, job->data + done, job->len - done, (off_t)(job->offset + done));
-        if (n < 0 && errno != EINTR) {
-            job->result = -errno;
-            return;
-        }
-        done += n > 0 ? (size_t)n : 0;
+    if (!nl_pwrite_all(job->upload->fd, job->data, job->len, (off_t)job->offset)) {
+        job->result = -errno;
+        return;
     }
     XXH3_64bits_update(job->upload->sum, job->data, job->len);
-    job->result = (ssize_t)done;
+    job->result = (ssize_t)job->len;
 }
 
 static void work(uv_work_t *req) {

@@ -435,7 +435,7 @@ def status(m: Meter) -> None:
     m.read("GetMetrics", C.GetMetricsRequest())
     m.call("SetLogLevels", C.SetLogLevelsRequest(levels="info"))
     for path in ("/v1/cluster", "/v1/status", "/v1/nodes", "/v1/health", "/metrics", "/healthz",
-                 "/readyz", "/", "/views.js", "/xterm.js", "/v1/openapi.json"):
+                 "/readyz", "/", "/xterm.js", "/v1/openapi.json"):
         m.get(path, team=path == "/v1/status")
     metadata = [("authorization", f"Bearer {m.admin_token}")]
     with m.measure("Health/Check"):

@@ -194,13 +194,6 @@ test("a change of the format keeps the meaning of a command, or empties it", asy
   assert.deepEqual([await after("cmd"), await after("argv")], ["echo $HOME", "echo\ntwo words"]);
 });
 
-test("a route that no responding node has is not reported as an outage", async () => {
-  const page = await tab("#/new/host");
-  await page.route("**/v1/join-tokens", (route) => route.abort());
-  await button(page, "Create the join command").click();
-  await page.getByRole("alert").getByText("upgrade all nodes").waitFor();
-});
-
 test("users see only the forms that they may use", async () => {
   nl(["job", "set", "seen", "--on", "a1", "--", "true"]);
   for (const role of ["viewer", "operator"]) {
@@ -279,12 +272,4 @@ test("a save whose reply is lost is reported as saved", async () => {
   await page.route(/if-revision=none$/, lose, { times: 1 });
   await reviewAndSave(page);
   await heading(page, "Run lost-reply").waitFor();
-});
-
-test("a node of another version cannot supply the forms", async () => {
-  const page = await tab("#/jobs");
-  await page.route("**/views.js", (route) => route.fulfill({ body: "globalThis.ran = true" }));
-  await page.getByRole("link", { name: "New job" }).first().click();
-  await page.getByRole("alert").getByText("another version of the web UI").waitFor();
-  assert.equal(await page.evaluate(() => globalThis.ran), undefined);
 });

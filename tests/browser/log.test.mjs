@@ -2,9 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { load } from "./modules.mjs";
-
-const { Log, COLUMNS_MAX, LINES_MAX, RUNS_MAX, WEIGHT_MAX } = await load("log");
+import { Log, COLUMNS_MAX, LINES_MAX, RUNS_MAX, WEIGHT_MAX } from "../../server/http/page/log.js";
 
 function written(pieces, raw = false) {
   const log = new Log(raw);

@@ -2,9 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { load } from "./modules.mjs";
-
-const { playback } = await load("playback");
+import { playback } from "../../server/http/page/playback.js";
 
 /** Its terminal logs each write with the current width, and answers it with the same text. */
 function rig() {

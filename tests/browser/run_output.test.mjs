@@ -3,13 +3,12 @@
 import assert from "node:assert/strict";
 import { after, afterEach, test } from "node:test";
 import { browser, cluster, downloaded, flaws, local, nl, otherCluster, tab } from "./browser.mjs";
-import { load } from "./modules.mjs";
+import { grep } from "../../server/http/page/grep.js";
 import { eventually } from "./terminal.mjs";
 
 afterEach(() => Promise.all(browser.contexts().map((context) => context.close())));
 after(() => browser.close());
 
-const { grep } = await load("grep");
 const signal = new AbortController().signal;
 
 function finishedRun(on, command, ...flags) {

@@ -53,3 +53,18 @@ test("the list of agents reports refused hosts", async () => {
   await page.getByText("<b>web-1</b> is refused").waitFor();
   assert.deepEqual(page.problems, []);
 });
+
+test("an outdated agent is marked in the list and on its page", async () => {
+  const page = await tab("#/tasks");
+  await page.route(/\/v1\/agents(\?|\/a1$)/, async (route) => {
+    const json = await (await route.fetch()).json();
+    const agent = json.agent ?? json.agents.find((a) => a.id === "a1");
+    Object.assign(agent, { outdated: true, version: "0.4.0" });
+    await route.fulfill({ json });
+  });
+  await page.evaluate(() => (location.hash = "#/agents"));
+  await page.getByRole("row").filter({ hasText: "(outdated)" }).getByText("a1").click();
+  await page.getByText("The agent is outdated (version 0.4.0)").waitFor();
+  assert.deepEqual(page.problems, []);
+  await page.unrouteAll({ behavior: "ignoreErrors" });
+});

@@ -2,9 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { load } from "./modules.mjs";
-
-const { stepsOf, unselected } = await load("steps");
+import { stepsOf, unselected } from "../../server/http/page/steps.js";
 
 test("every step but the last is followed by its check and pause", () => {
   const steps = stepsOf({ step_plans: [{ hosts: 1 }, { hosts: 1 }] }, ["a1", "a2"]);

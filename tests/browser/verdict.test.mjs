@@ -2,9 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { load } from "./modules.mjs";
-
-const { runStatus } = await load("run_model");
+import { runStatus } from "../../server/http/page/run_model.js";
 
 const CASES = [
   [{ state: "completed", verdict: "succeeded" }, "completed"],
@@ -14,7 +12,6 @@ const CASES = [
   [{ state: "stopped", verdict: "failed" }, "stopped"],
   [{ state: "cancelled", verdict: "cancelled" }, "cancelled"],
   [{ state: "running", verdict: "" }, "running"],
-  [{ state: "completed" }, "completed"], // from an older node
 ];
 
 for (const [run, look] of CASES)

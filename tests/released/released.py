@@ -21,7 +21,7 @@ SETTINGS = {"retention-time": FOREVER, "retention-failed-time": FOREVER, **RAFT_
 
 
 def releases():
-    return sorted(p.name for p in HERE.iterdir() if (p / "interface.json").exists())
+    return sorted(p.name for p in HERE.iterdir() if (p / "data.tar.xz").exists())
 
 
 def has_backup(release):

@@ -79,14 +79,3 @@ def test_tokens_keep_their_permissions(env):
 def test_agents_work_and_replicas_agree(env):
     assert shell(env, "nodelink run --all --no-prefix -- echo new") == "new\nnew\n"
     shell(env, "nodelink cluster verify")
-
-
-def test_incarnation_from_a_release(tmp_path):
-    """Release a35e927 printed the first ID when it restored this backup, and stored the second."""
-    printed, stored = "zzpiaws6w4cbe541365b2edebb", "zzpiaws6w46e6bf5365b2edebb"
-    top = released.extract("a35e927", tmp_path)
-    shutil.rmtree(top / "n2/data")
-    r = call(BIN / "nodelinkd", "restore", top / "released.backup",
-             "--config", top / "n2/nodelinkd.conf", "--incarnation", printed)
-    assert r.returncode == 0, r.stderr
-    assert f"incarnation {stored}\n" in (top / "n2/data/identity").read_text()

@@ -1,11 +1,9 @@
-"""`nodelink forward` and `nodelink ssh` work with older nodes, agents, supervisors and clients."""
+"""`nodelink forward` and `nodelink ssh` work with nodes, agents and clients of the last release."""
 
 import os
 import pathlib
 import signal
 from concurrent.futures import ThreadPoolExecutor
-
-import pytest
 
 from harness import BIN, SLOW, Cluster, wait_for
 from ssh_helpers import ask, forwarding, reverse, serving, start_cat
@@ -26,7 +24,6 @@ def check_streams(cluster: Cluster, client: pathlib.Path) -> None:
     wait_for("the tasks to end", lambda: not cluster.open_work())
 
 
-@pytest.mark.parametrize("old", ["a35e927"], indirect=True)
 def test_streams_work_at_each_step_of_an_upgrade(old: pathlib.Path) -> None:  # noqa: F811
     cluster = Cluster(agents=1)
     cluster.bin = old

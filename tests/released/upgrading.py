@@ -10,16 +10,16 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import released
-from harness import BIN, ROOT, SLOW, Cluster, Evidence, alive, has_local_tls, wait_for
+from harness import BIN, ROOT, SLOW, Cluster, Evidence, alive, wait_for
+from versions import LAST_COMMIT
 
-RELEASES = [os.environ["NL_RELEASE"]] if os.environ.get("NL_RELEASE") else released.releases()
 AGENTS = ("a1", "a2", "a3")
 
 
-@pytest.fixture(params=RELEASES)
+@pytest.fixture
 def old(request):
-    """The directory of the released programs."""
-    build = [ROOT / "scripts/build-released", request.param]
+    """The directory of the last release's programs, or of the commit in an indirect parameter."""
+    build = [ROOT / "scripts/build-released", getattr(request, "param", LAST_COMMIT)]
     done = subprocess.run(build, stdout=subprocess.PIPE, text=True, check=True)
     return pathlib.Path(done.stdout.strip())
 
@@ -46,10 +46,6 @@ class Load:
             command = self.evidence.command(task, f"echo {task}; exit {n % 3}")
             args = ["run", agent, "--task-id", task, "--wait-for-agent", patience, "--", command]
             r = released.call(bins / "nodelink", *args, env=self.env)
-            # Released clients give up when a stopping node cancels the call. They report an
-            # unknown outcome and tell the user to run the same command again.
-            if bins != BIN and r.returncode == 127 and f"agent {agent}: CANCELLED" in r.stderr:
-                r = released.call(bins / "nodelink", *args, env=self.env)
             assert (r.returncode, r.stdout) == (n % 3, f"{task}\n"), f"{bins}: {task}: {r.stderr}"
             self.finished[bins, agent].append((task, n % 3))
 
@@ -79,7 +75,7 @@ def restart(cluster, name, bins):
     """Gracefully stops a node or an agent's link process, and starts it with the programs in
     `bins`."""
     part, program = cluster.node, "nodelinkd"
-    if name in AGENTS:
+    if name not in cluster.names():
         part, program = cluster.agent, "nodelink-agent"
     pid = part(name)["pid"]
     os.kill(pid, signal.SIGTERM)
@@ -90,20 +86,44 @@ def restart(cluster, name, bins):
     cluster.wait_healthy(60)
 
 
+def stop_and_upgrade_nodes(cluster, meanwhile=lambda: None):
+    """Upgrades from a release before the last one. The agents keep running."""
+    pids = [cluster.node(name)["pid"] for name in cluster.names()]
+    for pid in pids:
+        os.kill(pid, signal.SIGTERM)
+    wait_for("all nodes stop", lambda: not any(map(alive, pids)), 60)
+    meanwhile()
+    cluster.bin = BIN
+    for name in cluster.names():
+        cluster.start(name)
+    cluster.wait_healthy(60)
+
+
+def upgrade_agents(cluster):
+    """Also waits for the new supervisors, so the hosts must be idle."""
+    for agent in cluster.config()["agents"]:
+        restart(cluster, agent["id"], BIN)
+    wait_for("new supervisors", lambda: all(
+        agent["supervisor_version"] == agent["version"] and not agent["restart_pending"]
+        for agent in cluster.json("agent", "list")), 60)
+
+
 def upgrade_steps(cluster, old):
-    """Yields (node or agent, programs) for each restart. In this order, each version leads
-    followers of the other version, and agents of both versions connect to nodes of both."""
+    """Yields (node or agent, programs) for each restart. The upgrade is rolled back once, at the
+    last moment when that needs no backup. In this order, each version leads followers of the other
+    version, and agents of both versions connect to nodes of both."""
     last = cluster.leader()
     first, second = (name for name in cluster.names() if name != last)
     yield from ((first, BIN), ("a1", BIN), (second, BIN))
     while cluster.leader() == last:
         yield last, old
-    yield from (("a2", BIN), (last, BIN), ("a3", BIN))
+    yield from ((first, old), ("a1", old), (second, old))
+    yield from ((first, BIN), ("a2", BIN), (second, BIN), (last, BIN), ("a1", BIN), ("a3", BIN))
 
 
 def check_rolling_upgrade(old, tmp_path):
     evidence, go = Evidence(tmp_path), tmp_path / "go"
-    cluster = Cluster(tls=has_local_tls(old))
+    cluster = Cluster()
     cluster.bin = old
     with cluster:
         script = f"echo before; until [ -e {go} ]; do sleep 0.2; done; echo after"

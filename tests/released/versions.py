@@ -1,4 +1,4 @@
-"""The commits of the numbered releases, newest first."""
+"""The last release. It is the only one whose programs must work with this build."""
 
-COMMITS = {"0.4.0": "7b52d3c", "0.3.0": "9907cef", "0.2.0": "acedf23"}
-LAST = next(iter(COMMITS))
+LAST = "0.5.0"
+LAST_COMMIT = "80b870f"

@@ -16,7 +16,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 sys.path.insert(0, str(ROOT / "tests/integration/support"))
 
-from harness import BIN, SLOW, Timeout, wait_for  # noqa: E402
+from harness import BIN, SLOW, Timeout, open_files, thread_names, wait_for  # noqa: E402
 
 HAS_FAILPOINTS = os.environ.get("NL_FAILPOINTS") == "ON"
 REPORTS = ("Sanitizer", "runtime error:", "Assertion", "assertion failed")
@@ -127,8 +127,7 @@ class Program:
         try:
             ended = self.wait_ended()
             if ended is not None:
-                left = self.open_files()
-                assert not left, f"left open: {left}\n{self.text()}"
+                self.wait_closed()
                 ended.unlink()
             got = self.process.wait(30 * SLOW)
         finally:
@@ -145,15 +144,19 @@ class Program:
         self.wait_told("its end", self.is_over)
         return self.held_at("ended")
 
-    def open_files(self):
+    def wait_closed(self):
+        """The program is held, so only a library's threads can still close a file. gRPC's do that
+        while they exit."""
+        try:
+            wait_for("closed files", lambda: not self.left_open())
+        except Timeout:
+            raise AssertionError(f"left open: {self.left_open()}\n{self.text()}") from None
+
+    def left_open(self):
         """What it has open beside its standard descriptors and what libraries never close."""
-        found = collections.Counter()
-        for file in pathlib.Path(f"/proc/{self.process.pid}/fd").iterdir():
-            try:
-                if int(file.name) > 2:
-                    found[re.sub(r"^pipe:.*", "pipe", os.readlink(file))] += 1
-            except FileNotFoundError:  # a library's thread has just closed it
-                continue
+        assert self.process.poll() is None, self.text()
+        found = collections.Counter(re.sub(r"^pipe:.*", "pipe", name)
+                                    for fd, name in open_files(self.process.pid).items() if fd > 2)
         left = found - self.may_keep
         sockets = [name for name in left if name.startswith("socket:")]
         if len(sockets) == 1 and self.builds_connection():
@@ -163,8 +166,7 @@ class Program:
     def builds_connection(self):
         """gRPC lives on with a connection that was being built when its last channel went: nobody
         polls for it any more. (common/rpc does not end before all its channels are gone.)"""
-        tasks = pathlib.Path(f"/proc/{self.process.pid}/task").iterdir()
-        return any("grpc_global" in (t / "comm").read_text() for t in tasks)
+        return any("grpc_global" in name for name in thread_names(self.process.pid))
 
 
 def run_step(program, step, stopped, failed, at_hit=None):

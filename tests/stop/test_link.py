@@ -8,7 +8,7 @@ import signal
 import pytest
 
 import steps
-from harness import wait_for
+from harness import open_files, wait_for
 from peer import Agent, Node
 from steps import BIN, TERMINATED, Program, run_step
 
@@ -34,16 +34,6 @@ STEPS = {
 }
 
 
-def open_files(pid):
-    """The process may close files or exit meanwhile."""
-    files = []
-    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-        for descriptor in pathlib.Path(f"/proc/{pid}/fd").iterdir():
-            with contextlib.suppress(FileNotFoundError):
-                files.append(os.readlink(descriptor))
-    return files
-
-
 class Link(Program):
     def __init__(self, directory, servers):
         self.state = pathlib.Path(directory) / "state"
@@ -64,7 +54,7 @@ class Link(Program):
         """It outlives the link, holds none of the link's files, and ends in order."""
         pid = self.supervisor_pid()
         if pid is not None:
-            files = open_files(pid)
+            files = open_files(pid).values()
             assert not any("link.pid" in f or f.startswith(str(self.log)) for f in files), files
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGTERM)

@@ -43,7 +43,6 @@ enum { DEFAULT_PERIOD_MS = 24 * 3600 * 1000 };
 // The audit log, merged from the replies of all nodes.
 struct trail {
     uint64_t since_ms, until_ms;  // an until_ms of 0 means no limit
-    bool audit_reads;
     struct nl_audit_merge merge;
 };
 
@@ -52,21 +51,6 @@ static json_int_t get_integer_field(const json_t *line, const char *name) {
 }
 
 // ---- asking --------------------------------------------------------------------
-
-// Returns true if the line records a permitted read of the audit log. The client filters these
-// lines because older nodes do not.
-static bool is_audit_read(const json_t *line) {
-    return strcmp(nl_member_text(line, "verb"), "admin") == 0 &&
-           strcmp(nl_member_text(line, "command"), "ReadAudit") == 0 &&
-           json_object_get(line, "refused") == NULL;
-}
-
-static bool is_wanted(const void *user, const json_t *line) {
-    const struct trail *t = user;
-    // Nodes of earlier versions ignore until_ms.
-    bool too_late = t->until_ms != 0 && (uint64_t)get_integer_field(line, "time_ms") >= t->until_ms;
-    return !too_late && (t->audit_reads || !is_audit_read(line));
-}
 
 // Adds the audit log of the node at `address`, or of any node if it is NULL, to the trail. On
 // failure, prints the error and returns false.
@@ -152,7 +136,7 @@ static bool overrides_pause(const json_t *line) {
 }
 
 // Appends the command to `out`. A file copy, which the log stores as "send ARGUMENTS" or "receive
-// ARGUMENTS", is converted to a readable form. So is a script that an older node recorded with
+// ARGUMENTS", is converted to a readable form. So is a script that an earlier release recorded with
 // its wrapper.
 static void append_readable_command(struct nl_buf *out, const char *verb, const char *command) {
     char cmd[NL_READABLE_CMD_SIZE], readable[NL_READABLE_CMD_SIZE];
@@ -293,7 +277,7 @@ static int parse_filters(const struct nl_cli *cli, const struct options *o, stru
 static int run_audit_command(struct nl_cli *cli, const struct nl_operands *operands,
                              const void *options) {
     const struct options *o = options;
-    struct trail t = {.audit_reads = o->audit_reads, .merge = {.wants = is_wanted, .user = &t}};
+    struct trail t = {};
     (void)operands;
     if (parse_filters(cli, o, &t) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;

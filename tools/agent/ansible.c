@@ -171,7 +171,7 @@ int nl_ansible_add(struct nl_ansible *ansible, const Nodelink__V1__Agent *agent,
 static bool is_reserved(const struct nl_ansible *ansible, const char *host) {
     static const char *const NAMES[] = {"all",       "ungrouped", "nodelink", "localhost",
                                         "127.0.0.1", "::1",       NULL};
-    return nl_args_among(host, NAMES) || json_object_get(ansible->labels, host) != NULL;
+    return nl_text_is_listed(host, NAMES) || json_object_get(ansible->labels, host) != NULL;
 }
 
 // The new name has a character that no agent's name and no group's name has.

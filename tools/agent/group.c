@@ -23,12 +23,9 @@ static int run_set(struct nl_cli *cli, const struct nl_operands *operands, const
                             group.name);
     }
     group.no_warn = (char **)cli->no_warn.items;
-    group.n_no_warn = nl_warnings_sort_for_node(cli);
+    group.n_no_warn = cli->no_warn.count;
     request.group = &group;
-    Nodelink__V1__ConfigChange change = NODELINK__V1__CONFIG_CHANGE__INIT;
-    change.group = &request;
     rc = nl_warnings_check_definition(cli, &group.base, NULL);
-    rc = rc == NL_EXIT_OK ? nl_warnings_check_storable(cli, &change) : rc;
     if (rc != NL_EXIT_OK) {
         return rc;
     }

@@ -48,15 +48,9 @@ static int create_join_token(struct nl_cli *cli, const struct options *o,
     ProtobufCMessage *message =
         nl_cli_change(cli, "CreateJoinToken", &request.base, "create a join token", &rc);
     const Nodelink__V1__CreateJoinTokenReply *reply = (const void *)message;
-    if (reply != NULL && reply->ephemeral_ms != request.ephemeral_ms) {
-        rc = nl_cli_error(
-            cli, "FAILED_PRECONDITION", NULL,
-            "the node is too old for --ephemeral; upgrade all nodes. Join token %s was "
-            "created, but is not shown and cannot be used",
-            reply->id);
-    } else if (reply != NULL && !nl_output_value(cli, json_pack("{s:s, s:s, s:I}", "id", reply->id,
-                                                                "token", reply->token, "expires_ms",
-                                                                (json_int_t)reply->expires_ms))) {
+    if (reply != NULL &&
+        !nl_output_value(cli, json_pack("{s:s, s:s, s:I}", "id", reply->id, "token", reply->token,
+                                        "expires_ms", (json_int_t)reply->expires_ms))) {
         puts(reply->token);
         nl_cli_confirm(cli, "Created join token %s. It is shown only once.", reply->id);
     }

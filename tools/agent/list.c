@@ -245,8 +245,9 @@ const struct nl_command NL_CMD_AGENT_LIST = {
         "The VERSION column shows the version of the agent's link process, which connects to the "
         "nodes. The NOTE column shows why an agent is paused or disconnected. It also reports disk "
         "errors, a supervisor process that still needs a restart, and a configuration file that "
-        "the agent rejected. '-o ansible' prints a dynamic inventory for Ansible, with a group for "
-        "each label.\n",
+        "the agent rejected. An outdated agent is older than 0.5.0, and runs only plain commands "
+        "until you run 'nodelink agent upgrade'. '-o ansible' prints a dynamic inventory for "
+        "Ansible, with a group for each label.\n",
     .examples =
         "nodelink agent list\n"
         "nodelink agent list 'role=web,&zone=eu,!web-07'\n"

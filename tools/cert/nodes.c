@@ -35,10 +35,7 @@ static bool call_certify(const struct nl_cli *cli, struct nl_cert_node *node,
         call.delay_ms = RETRY_MS;
     }
     if (reply == NULL) {
-        snprintf(node->why, sizeof node->why, "%s",
-                 error.code == NL_RPC_UNIMPLEMENTED
-                     ? "its version does not support this; upgrade it first"
-                     : error.text);
+        snprintf(node->why, sizeof node->why, "%s", error.text);
     } else {
         nl_rpc_message_free((ProtobufCMessage *)node->has);
         node->has = reply;
@@ -51,27 +48,6 @@ static void remember_time(struct nl_cert_nodes *nodes, uint64_t time_ms) {
     if (time_ms <= NL_CLOCKS_TIME_MS_MAX) {
         nodes->time_ms = time_ms;
         nodes->mono_ms = nl_clock_mono_ms();
-    }
-}
-
-// Nodes up to release 0.3.0 report the cluster's time only in the list of schedules.
-void nl_cert_nodes_read_time(const struct nl_cli *cli, struct nl_cert_nodes *nodes) {
-    if (nodes->time_ms != 0) {
-        return;
-    }
-    Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
-    Nodelink__V1__ListSchedulesRequest request = NODELINK__V1__LIST_SCHEDULES_REQUEST__INIT;
-    read.stale = true;
-    request.read = &read;
-    request.page_size = 1;
-    const struct nl_client_call call = {
-        .method = "ListSchedules", .request = &request.base, .repeat = NL_CLIENT_IDEMPOTENT};
-    struct nl_client_error error;
-    Nodelink__V1__ListSchedulesReply *reply = nl_cli_try(cli, NULL, &call, &error);
-    nl_cli_disconnect(cli);
-    if (reply != NULL) {
-        remember_time(nodes, reply->now_ms);
-        nl_rpc_message_free(&reply->base);
     }
 }
 
@@ -131,25 +107,6 @@ static bool renew_certificate(struct nl_cert_node *node, const char *old,
     return nl_tls_renew(old, ca, now_s, NL_NODE_DAYS, ret, node->why, sizeof node->why) == 0;
 }
 
-// Nodes up to release 0.3.0 confirm certificates even if a configured file overrides them.
-static bool check_in_use(struct nl_cert_node *node, const char *setting, const char *sent,
-                         const char *reported) {
-    if (strcmp(sent, reported) == 0) {
-        return true;
-    }
-    char *certs = nl_tls_certs_of(sent);
-    bool in_use = certs != NULL && strcmp(certs, reported) == 0;
-    free(certs);
-    if (!in_use) {
-        node->may_have_installed = true;
-        snprintf(node->why, sizeof node->why,
-                 "it still uses its configured %s, which is probably dated in the future. Run "
-                 "`touch -d 2000-01-01` on that file, or upgrade the node",
-                 setting);
-    }
-    return in_use;
-}
-
 bool nl_cert_node_give(const struct nl_cli *cli, struct nl_cert_node *node,
                        const struct nl_tls_pair *ca, uint64_t now_s, const char *known,
                        const char *trust) {
@@ -166,10 +123,7 @@ bool nl_cert_node_give(const struct nl_cli *cli, struct nl_cert_node *node,
         request.ca = (char *)(uintptr_t)trust;
         request.certificate = certificate != NULL ? certificate : request.certificate;
         request.issuer = issuer != NULL ? issuer : request.issuer;
-        ok = call_certify(cli, node, &request) &&
-             check_in_use(node, "tls-ca-file", request.ca, node->has->ca) &&
-             check_in_use(node, "tls-cert-file", request.certificate, node->has->certificate) &&
-             check_in_use(node, "tls-issuer-cert-file", request.issuer, node->has->issuer);
+        ok = call_certify(cli, node, &request);
     }
     free(certificate);
     free(issuer);

@@ -28,8 +28,6 @@ void nl_cert_nodes_close(struct nl_cert_nodes *nodes);
 
 // Returns the cluster's current time, or this host's if the cluster does not report one.
 uint64_t nl_cert_nodes_now_ms(const struct nl_cert_nodes *nodes);
-// Asks for the cluster's time if the nodes' status did not include it.
-void nl_cert_nodes_read_time(const struct nl_cli *cli, struct nl_cert_nodes *nodes);
 
 // Sends the node new certificates for its existing keys, signed by `ca` at `now_s`. Its current
 // certificates must chain to `known` (PEM). `trust` becomes the node's list of CAs. On failure,

@@ -82,7 +82,6 @@ static bool is_cluster_time_too_early(const struct job *j) {
 
 static void compare_clocks(struct job *j) {
     char offset[NL_CLOCKS_TEXT_SIZE];
-    nl_cert_nodes_read_time(j->cli, &j->nodes);
     j->clock_offset_ms = (int64_t)nl_clock_wall_ms() - (int64_t)nl_cert_nodes_now_ms(&j->nodes);
     if (j->nodes.time_ms == 0) {
         fputs(

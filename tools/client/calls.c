@@ -10,7 +10,6 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/proto/forward.h"
-#include "common/proto/incarnation.h"
 #include "common/proto/messages.h"
 #include "common/proto/names.h"
 #include "common/rpc/interpose/connect_options.h"
@@ -18,6 +17,7 @@
 #include "tools/client/internal.h"
 #include "tools/client/renewal.h"
 #include "tools/client/tls_reason.h"
+#include "tools/client/version.h"
 
 enum {
     CALL_MS = 10000,          // default for all tries of a call
@@ -55,7 +55,14 @@ struct nl_client_request {
     bool is_fallback;            // forwarding has failed, and call.only is tried directly
     bool stopping;
     bool remarked;
+    bool is_checking;  // it waits for a call of the version check, whose `user` it is
+    bool asks_status;  // that call is GetStatus, and not WhoAmI
+    bool has_passed;   // the check of call.only, which need not be one of the client's nodes
+    uint32_t feature_version;  // as the check has found it
+    ProtobufCMessage *held;    // owned; the reply of a read, until the check has passed
 };
+
+static const struct nl_client_error CANCELLED = {.code = NL_RPC_CANCELLED, .text = "given up"};
 
 static void on_request_closed(uv_handle_t *handle) {
     free(handle->data);
@@ -74,6 +81,7 @@ static void finish(struct nl_client_request *r, const struct nl_client_error *er
     if (r->own != NULL) {
         nl_rpc_channel_free(r->own);
     }
+    nl_rpc_message_free(r->held);
     uv_close((uv_handle_t *)&r->timer, on_request_closed);
     r->done(r->user, error, reply);
 }
@@ -268,6 +276,105 @@ static void fail(struct nl_client_request *r, const struct nl_rpc_call *call,
     finish(r, &error, NULL);
 }
 
+// ---- the version check -----------------------------------------------------
+//
+// No write is sent to a node that is too old, and no reply of such a node is delivered. A read is
+// sent before the check, because its reply usually makes the check unnecessary.
+
+static void on_checked(void *user, const struct nl_client_error *error, ProtobufCMessage *reply);
+
+// A verdict holds for one address, because the others may lead to nodes that a restore abandoned.
+static bool needs_check(const struct nl_client_request *r, const char *address) {
+    const struct nl_client_node *node = nl_client_find_node(r->client, address);
+    bool has_passed = r->has_passed || (node != nullptr && node->is_supported);
+    return !has_passed && !nl_version_is_irrelevant(&r->call);
+}
+
+static void mark_supported(struct nl_client_request *r, const char *address) {
+    struct nl_client_node *node = nl_client_find_node(r->client, address);
+    r->has_passed = r->call.only != nullptr;
+    if (node != nullptr) {
+        node->is_supported = true;
+    }
+}
+
+// The address of the node that the next try will reach.
+static const char *destination(const struct nl_client_request *r) {
+    return r->call.only != nullptr ? r->call.only : nl_client_address(r->client);
+}
+
+static void start_check(struct nl_client_request *r, bool asks_status) {
+    static const Nodelink__V1__WhoAmIRequest WHO = NODELINK__V1__WHO_AM_IREQUEST__INIT;
+    static const Nodelink__V1__GetStatusRequest STATUS = NL_BRIEF_STATUS_REQUEST;
+    static const struct nl_client_error NO_MEMORY = {.code = NL_RPC_INTERNAL,
+                                                     .text = "out of memory"};
+    uint64_t now = nl_clock_mono_ms();
+    const struct nl_client_call call = {
+        .method = asks_status ? "GetStatus" : "WhoAmI",
+        .request = asks_status ? &STATUS.base : &WHO.base,
+        .stale = true,
+        .any_version = true,
+        .timeout_ms = r->deadline_ms > now ? r->deadline_ms - now : 1,
+        .only = r->call.only,
+        .remarks = r->call.remarks && !r->remarked,
+        .is_withdrawn = r->ambiguous ? nullptr : r->call.is_withdrawn};
+    r->asks_status = asks_status;
+    r->is_checking = nl_client_start(r->client, &call, on_checked, r) == NL_OK;
+    if (!r->is_checking) {
+        finish(r, &NO_MEMORY, nullptr);
+    }
+}
+
+// The check may have failed over, and then says nothing about the node whose reply is held.
+static void resume_after_check(struct nl_client_request *r) {
+    ProtobufCMessage *held = r->held;
+    r->held = nullptr;
+    if (held != nullptr && !needs_check(r, r->address)) {
+        finish(r, nullptr, held);
+        return;
+    }
+    nl_rpc_message_free(held);
+    uv_timer_start(&r->timer, on_timer, 0, 0);
+}
+
+static void fail_check(struct nl_client_request *r, struct nl_client_error error) {
+    bool is_mute = error.unreachable || error.code == NL_RPC_DEADLINE_EXCEEDED;
+    if (is_mute && *r->answer.text != '\0') {
+        error = r->answer;
+    }
+    error.outcome = r->ambiguous ? NL_CLIENT_UNKNOWN : NL_CLIENT_FAILED;
+    finish(r, &error, nullptr);
+}
+
+// WhoAmI is asked first, because it is cheap and covers all nodes. The first release lacks it. A
+// server without GetStatus is no node of any release, and is left to answer the call itself.
+static void on_checked(void *user, const struct nl_client_error *error, ProtobufCMessage *reply) {
+    struct nl_client_request *r = user;
+    const char *address = error != nullptr ? error->address : r->client->answered;
+    address = r->call.only != nullptr ? r->call.only : address;
+    struct nl_client_error refusal;
+    bool is_proven = reply != nullptr && nl_version_is_proven(reply);
+    r->is_checking = false;
+    if (r->stopping) {
+        fail_check(r, CANCELLED);
+    } else if (error != nullptr && error->code != NL_RPC_UNIMPLEMENTED) {
+        fail_check(r, *error);
+    } else if (!is_proven && !r->asks_status) {
+        r->feature_version =
+            reply != nullptr ? ((const Nodelink__V1__WhoAmIReply *)reply)->feature_version : 0;
+        start_check(r, true);
+    } else if (is_proven || reply == nullptr ||
+               nl_version_accepts((const void *)reply, r->feature_version, address, &refusal)) {
+        mark_supported(r, address);
+        resume_after_check(r);
+    } else {
+        fail_check(r, refusal);
+    }
+    nl_rpc_message_free(reply);
+}
+
+// ---- tries -----------------------------------------------------------------
+
 static void on_reply(void *user, const struct nl_rpc_status *status, ProtobufCMessage *reply) {
     struct nl_client_request *r = user;
     const struct nl_rpc_call *call = r->rpc_call;
@@ -292,6 +399,14 @@ static void on_reply(void *user, const struct nl_rpc_status *status, ProtobufCMe
     if (r->call.ret_doubt != NULL) {
         *r->call.ret_doubt = r->ambiguous;
     }
+    const char *address = r->call.only != NULL ? r->call.only : r->address;
+    if (nl_version_is_proven(reply)) {
+        mark_supported(r, address);
+    } else if (r->call.repeat == NL_CLIENT_READ && needs_check(r, address)) {
+        r->held = reply;
+        start_check(r, false);
+        return;
+    }
     finish(r, NULL, reply);
 }
 
@@ -309,7 +424,7 @@ static uint64_t try_ms(const struct nl_client_request *r, uint64_t left_ms) {
 
 static struct nl_rpc_channel *channel_of(struct nl_client_request *r) {
     struct nl_client *client = r->client;
-    const char *address = r->call.only != NULL ? r->call.only : nl_client_address(client);
+    const char *address = destination(r);
     struct nl_client_node *node = r->via != NULL ? r->via : nl_client_find_node(client, address);
     snprintf(r->address, sizeof r->address, "%s", node != NULL ? node->address : address);
     if (node != NULL &&
@@ -325,29 +440,16 @@ static struct nl_rpc_channel *channel_of(struct nl_client_request *r) {
 struct forward_metadata {
     struct nl_rpc_metadata list[NL_CLIENT_METADATA_MAX + 1];
     char id[24];
-    char *authorization;  // owned, or NULL
 };
 
-// Older nodes ignore the destination, so the token is sent with a scheme that they reject.
-static int address_to_node(const struct nl_client_request *r, const struct nl_rpc_metadata *from,
-                           struct forward_metadata *ret) {
+static void address_to_node(const struct nl_client_request *r, const struct nl_rpc_metadata *from,
+                            struct forward_metadata *ret) {
     struct nl_rpc_metadata *next = ret->list;
     snprintf(ret->id, sizeof ret->id, "%" PRIu64, r->node_id);
     *next++ = (struct nl_rpc_metadata){NL_METADATA_TO_NODE, ret->id};
-    for (; from != NULL && from->key != NULL; from++, next++) {
-        *next = *from;
-        if (strcmp(from->key, NL_METADATA_AUTHORIZATION) != 0) {
-            continue;
-        }
-        const char *token = strchr(from->value, ' ');
-        if (token == NULL ||
-            asprintf(&ret->authorization, NL_INCARNATION_SCHEME "%s", token + 1) < 0) {
-            ret->authorization = NULL;
-            return NL_ENOMEM;
-        }
-        next->value = ret->authorization;
+    while (from != NULL && from->key != NULL) {
+        *next++ = *from++;
     }
-    return NL_OK;
 }
 
 // Nodes behind a shared address are often behind a firewall that drops packets.
@@ -389,7 +491,7 @@ static int send_try(struct nl_client_request *r) {
     r->token_version = client->token_version;
     r->sent_ms = now;
     struct nl_rpc_call_options options = {
-        .metadata = nl_client_metadata_for(client, r->address),
+        .metadata = nl_client_metadata(client),
         .timeout_ms = try_ms(r, r->deadline_ms > now ? r->deadline_ms - now : 1),
     };
     if (channel == NULL) {
@@ -403,15 +505,11 @@ static int send_try(struct nl_client_request *r) {
     options.withdrawable = (r->is_fallback || r->call.repeat != NL_CLIENT_READ) &&
                            !nl_rpc_channel_is_connected(channel);
     struct forward_metadata forward = {0};
-    int rc = NL_OK;
     if (r->via != NULL) {
-        rc = address_to_node(r, options.metadata, &forward);
+        address_to_node(r, options.metadata, &forward);
         options.metadata = forward.list;
     }
-    if (rc == NL_OK) {
-        rc = send_request(r, channel, &options);
-    }
-    free(forward.authorization);
+    int rc = send_request(r, channel, &options);
     if (rc == NL_OK && can_move) {
         nl_monitor_add(client, node, r->rpc_call, &rules);
     }
@@ -437,6 +535,10 @@ static void on_timer(uv_timer_t *timer) {
     struct nl_client_request *r = timer->data;
     if (r->call.is_withdrawn != NULL && r->call.is_withdrawn() && !r->ambiguous) {
         finish(r, &WITHDRAWN, NULL);
+        return;
+    }
+    if (r->call.repeat != NL_CLIENT_READ && needs_check(r, destination(r))) {
+        start_check(r, false);
         return;
     }
     note_handshake(r);
@@ -478,9 +580,10 @@ int nl_client_start(struct nl_client *client, const struct nl_client_call *call,
 }
 
 static void cancel_request(struct nl_client_request *r) {
-    static const struct nl_client_error CANCELLED = {.code = NL_RPC_CANCELLED, .text = "given up"};
     r->stopping = true;
-    if (r->rpc_call != NULL) {
+    if (r->is_checking) {
+        nl_client_cancel(r->client, r);
+    } else if (r->rpc_call != NULL) {
         nl_rpc_call_cancel(r->rpc_call);
     } else {
         finish(r, &CANCELLED, NULL);
@@ -501,7 +604,10 @@ void nl_client_stop_requests(struct nl_client *client) {
     struct nl_client_request *next = NULL;
     for (struct nl_client_request *r = client->requests; r != NULL; r = next) {
         next = r->next;
-        cancel_request(r);
+        // A check is cancelled through its request, which comes later in the list and ends with it.
+        if (r->done != on_checked) {
+            cancel_request(r);
+        }
     }
     while (client->requests != NULL) {
         uv_run(&client->loop, UV_RUN_ONCE);

@@ -232,12 +232,7 @@ uv_loop_t *nl_client_loop(struct nl_client *client) {
 }
 
 const struct nl_rpc_metadata *nl_client_metadata(const struct nl_client *client) {
-    return nl_client_metadata_for(client, nl_client_address(client));
-}
-
-const struct nl_rpc_metadata *nl_client_metadata_for(const struct nl_client *client,
-                                                     const char *address) {
-    return nl_client_incarnation_metadata(client->incarnation, address, client->metadata);
+    return nl_client_incarnation_metadata(client->incarnation, client->metadata);
 }
 
 uint32_t nl_client_token_version(const struct nl_client *client) {

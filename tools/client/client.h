@@ -5,6 +5,9 @@
 // next node at will. A write is repeated only where the server knows it again (a submit by its
 // task id, a cancel); any other one only if it certainly was not sent. The highest index seen
 // goes along as min_index, so that no node answers with an older state than one seen before.
+//
+// Unary calls fail with FAILED_PRECONDITION if the nodes are too old (version.h), so callers need
+// no version checks.
 #ifndef NODELINK_TOOLS_CLIENT_CLIENT_H
 #define NODELINK_TOOLS_CLIENT_CLIENT_H
 
@@ -82,9 +85,12 @@ struct nl_client_call {
     uint64_t delay_ms;                // before the first try; it counts toward the timeout
     // Speak only to the node at this address, once (see nl_client_forwards); NULL: fail over.
     const char *only;
-    bool remarks;     // a person waits: as nl_client_remark, once
-    bool at_once;     // sent before nl_client_start returns: the loop may be held up
-    bool *ret_doubt;  // with a reply: whether an earlier try may have done it, too; or NULL
+    bool remarks;  // a person waits: as nl_client_remark, once
+    // Sent before nl_client_start returns, because the loop may be held up. That try skips the
+    // version check, so use it only to stop work that this client has started or read.
+    bool at_once;
+    bool any_version;  // no version check: the call means the same to nodes of every release
+    bool *ret_doubt;   // with a reply: whether an earlier try may have done it, too; or NULL
     // Once it returns true, the call fails instead of being sent, unless an earlier try may have
     // done it. Or NULL.
     bool (*is_withdrawn)(void);
@@ -114,7 +120,6 @@ struct nl_client_stream {
     void *user;
     const char *avoid;    // an address that has just failed this stream; or NULL
     uint64_t timeout_ms;  // 0: no deadline
-    bool prompt;          // every version of a healthy node sends the first message at once
     bool bulky;           // one message may take a minute on a slow link
 };
 // Starts a stream with heartbeats on the current node, which nl_client_address then returns. If the

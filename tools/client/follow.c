@@ -52,7 +52,6 @@ struct nl_follow {
     bool tried;                   // there was a stream
     bool acks;                    // it reads the whole output, and so may acknowledge it
     uint64_t acked;               // the sum of both offsets
-    bool half_closes;             // the streams send no reports, see on_closed
     bool stopping;
     uint64_t newer_ms;                     // creation time of a newer record with this id, or 0
     Nodelink__V1__GetRunRequest get_run;   // has an id while the call is open
@@ -151,7 +150,7 @@ static void take_gap(struct nl_follow *f, const Nodelink__V1__WatchGap *said) {
     gap(f, NL_STDERR, said->stderr_to, said->reason);
 }
 
-// A node checks only what it has sent in a single stream, and an older node checks nothing.
+// A node checks only what it has sent in a single stream.
 static void check_digests(struct nl_follow *f) {
     const Nodelink__V1__Task *task = task_of(f);
     if (task == NULL || !task->has_result || task->attempt != f->options.attempt) {
@@ -188,7 +187,7 @@ static void output(struct nl_follow *f, enum nl_stream stream, uint64_t offset,
     f->has_advanced = true;
 }
 
-// Output, gaps and the end say of which attempt they are; 0: a node that knows only one.
+// Output, gaps and the end say of which attempt they are.
 static void take_attempt(struct nl_follow *f, uint32_t attempt) {
     if (attempt <= f->options.attempt) {
         return;
@@ -212,7 +211,9 @@ static void keep_task(struct nl_follow *f, Nodelink__V1__WatchTaskEvent *event) 
     nl_rpc_message_free(f->latest != NULL ? &f->latest->base : NULL);
     f->latest = event;
     f->options.created_ms = event->task->created_ms;
-    f->events->on_task(f->user, event->task);
+    if (f->events->on_task != nullptr) {
+        f->events->on_task(f->user, event->task);
+    }
 }
 
 static uint64_t delivered(const struct nl_follow *f) {
@@ -220,7 +221,7 @@ static uint64_t delivered(const struct nl_follow *f) {
 }
 
 // The node stays at most one window ahead of these reports, which bounds this process's memory.
-// The agent keeps the output that they have not acknowledged. An older node does not read them.
+// The agent keeps the output that they have not acknowledged.
 static void send_report(uv_timer_t *timer) {
     struct nl_follow *f = timer->data;
     Nodelink__V1__WatchTaskRequest report = NODELINK__V1__WATCH_TASK_REQUEST__INIT;
@@ -274,14 +275,6 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
         nl_rpc_call_cancel(call);
     }
     if (f->newer_ms != 0) {
-        nl_rpc_message_free(message);
-        return;
-    }
-    if (f->half_closes && nl_rpc_call_activity(call).has_heartbeats && event->task != NULL &&
-        event->task->spec != NULL && nl_output_is_streamed(event->task->spec)) {
-        f->half_closes = false;  // the agent waits for acknowledgements of this output
-        f->moving = true;
-        nl_rpc_call_cancel(call);
         nl_rpc_message_free(message);
         return;
     }
@@ -394,12 +387,6 @@ static void check_newer_record(struct nl_follow *f) {
 
 static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_status *status) {
     struct nl_follow *f = user;
-    // HAProxy loses the end of a stream that a node of version 0.2.0 finishes while this side is
-    // open. Such a node does not read the reports anyway.
-    if (!f->half_closes && nl_rpc_status_is_reset(status) &&
-        !nl_rpc_call_activity(call).has_heartbeats) {
-        f->half_closes = f->moving = true;
-    }
     f->call = NULL;
     uv_timer_stop(&f->notice);  // the next stream reports whether the task still waits
     if (f->newer_ms != 0) {
@@ -437,12 +424,11 @@ static int start_call(struct nl_follow *f) {
     request.output = f->options.output;
     request.no_follow = f->options.no_follow;
     request.report_close = f->options.report_close;
-    bool reports = !f->half_closes;
-    request.reports_progress = reports && nl_client_has_large_windows(f->client);
+    request.reports_progress = nl_client_has_large_windows(f->client);
     request.stdout_offset = f->options.offset[NL_STDOUT];
     request.stderr_offset = f->options.offset[NL_STDERR];
     Nodelink__V1__OutputAck ack = nl_output_ack(f->options.offset);
-    request.ack = reports && f->acks ? &ack : NULL;
+    request.ack = f->acks ? &ack : NULL;
     f->acked = delivered(f);
     request.attempt = f->options.attempt;
     request.only_attempt = f->options.only_attempt;
@@ -455,8 +441,7 @@ static int start_call(struct nl_follow *f) {
     const struct nl_client_stream stream = {.method = "WatchTask",
                                             .handler = &HANDLER,
                                             .user = f,
-                                            .avoid = f->failed ? f->address : NULL,
-                                            .prompt = true};
+                                            .avoid = f->failed ? f->address : NULL};
     int rc = nl_client_start_stream(f->client, &stream, &f->call);
     snprintf(f->address, sizeof f->address, "%s", nl_client_address(f->client));
     if (rc != NL_OK) {

@@ -15,7 +15,7 @@ struct nl_follow;
 enum nl_stream { NL_STDOUT, NL_STDERR, NL_N_STREAMS };
 
 struct nl_follow_events {
-    // The task's state changed; `task` is valid until the next one.
+    // The task's state changed; `task` is valid until the next one. Optional.
     void (*on_task)(void *user, const Nodelink__V1__Task *task);
     // The task has been waiting for a moment, for the reason in `line`, which is ready to print. It
     // is called once for each kind of wait and attempt. Optional.
@@ -26,12 +26,11 @@ struct nl_follow_events {
     void (*on_gap)(void *user, enum nl_stream stream, uint64_t from, uint64_t to,
                    const char *reason);
     // With report_close: the command has closed its standard output and keeps running. It may be
-    // called again after a node fails, and is never called through an older agent or node.
+    // called again after a node fails.
     void (*on_stdout_closed)(void *user);
     // From here on offsets are of this attempt of the task and begin at 0. Optional.
     void (*on_attempt)(void *user, uint32_t attempt);
-    // With no_follow, before on_end: how much output the attempt has made so far. Optional; nodes
-    // of an earlier version don't say it.
+    // With no_follow, before on_end: how much output the attempt has made so far. Optional.
     void (*on_totals)(void *user, uint32_t attempt, const uint64_t bytes[NL_N_STREAMS]);
     // A node failed, the stream goes on at another. Optional.
     void (*on_moved)(void *user, const char *from, const char *to, const char *why);

@@ -22,7 +22,7 @@ struct nl_client_node {
     struct nl_rpc_channel *channel;  // NULL until needed
     struct nl_rpc_call *probe;       // the monitor's open call to this node, or NULL
     uint64_t silent_ms;              // how long all open calls have received nothing
-    bool has_heartbeats;             // it has confirmed them on some stream
+    bool is_supported;               // it has passed the version check (version.h)
     enum nl_address_kind kind;
     uint64_t reconnected_ms;  // when `channel` was last given a new connection
     uint64_t rerouted_ms;     // when the monitor last ended calls to repeat them at this address
@@ -75,9 +75,6 @@ struct nl_client {
     struct nl_client_incarnation *incarnation;
 };
 
-// As nl_client_metadata, for any node.
-const struct nl_rpc_metadata *nl_client_metadata_for(const struct nl_client *client,
-                                                     const char *address);
 // Whether the code shows that the node could not be reached or could not serve the call.
 bool nl_client_is_transient(enum nl_rpc_code code);
 // As nl_client_read_status, and adds the reason and the rate limit of `call`, which may be NULL.
@@ -117,7 +114,7 @@ bool nl_shared_read_failure(struct nl_client_error *error);
 struct nl_monitor_rules {
     enum nl_client_repeat repeat;  // NL_CLIENT_READ for a stream, whose owner resumes it
     uint32_t heartbeat_ms;         // 0: a unary call
-    bool prompt, bulky;            // as in nl_client_stream
+    bool bulky;                    // as in nl_client_stream
     bool stays;                    // the call cannot move to another address
     bool quick;                    // a working node answers it as fast as a probe
 };

@@ -51,7 +51,6 @@ struct nl_monitored_call {
     struct nl_rpc_activity activity;  // at the last tick
     uint64_t silent_ms;
     uint64_t timeout_ms;  // how late a heartbeat may be
-    bool awaits_probe;    // of its own node, which sends no heartbeats
 };
 
 static void forget_call(struct nl_monitor *monitor, struct nl_monitored_call *m) {
@@ -75,14 +74,9 @@ static bool is_slow_to_connect(const struct nl_monitored_call *m) {
            !nl_connect_is_established(m->node->address);
 }
 
-// An older node sends no heartbeats, so its streams may be silent for any time.
-static bool is_from_older_node(const struct nl_monitored_call *m) {
-    return m->activity.received > 0 && !m->activity.has_heartbeats;
-}
-
 static bool is_late(const struct nl_monitored_call *m) {
     uint64_t due_ms = (m->activity.has_heartbeats ? m->rules.heartbeat_ms : HEARTBEAT_MS) + LATE_MS;
-    return m->rules.repeat != NL_CLIENT_ONCE && !is_from_older_node(m) && m->silent_ms >= due_ms;
+    return m->rules.repeat != NL_CLIENT_ONCE && m->silent_ms >= due_ms;
 }
 
 static bool needs_another_address(const struct nl_monitored_call *m) {
@@ -97,7 +91,7 @@ static bool needs_twin(const struct nl_client *client, const struct nl_monitored
 }
 
 static bool has_timed_out(const struct nl_monitored_call *m) {
-    bool owes_first = m->activity.received == 0 && (m->rules.prompt || m->node->has_heartbeats);
+    bool owes_first = m->activity.received == 0;
     return m->rules.heartbeat_ms > 0 && (m->activity.has_heartbeats || owes_first) &&
            m->silent_ms >= m->rules.heartbeat_ms + m->timeout_ms;
 }
@@ -174,24 +168,6 @@ static void leave_failed_nodes(struct nl_client *client, const struct nl_client_
 
 // ---- probes ----------------------------------------------------------------
 
-// Ends the streams that waited for a probe of their own node, unless the node can serve them.
-static void judge_older_node(struct nl_client *client, const struct nl_client_node *node,
-                             const char *fault) {
-    struct nl_monitored_call *m = NULL, *next = NULL;
-    DL_FOREACH_SAFE (client->monitor.calls, m, next) {
-        if (m->node != node || !m->rules.prompt || !is_from_older_node(m)) {
-            continue;
-        }
-        if (m->awaits_probe && fault != NULL) {
-            nl_rpc_call_abort(m->call, fault);
-            forget_call(&client->monitor, m);
-        } else if (fault == NULL) {
-            m->awaits_probe = false;
-            m->silent_ms = 0;
-        }
-    }
-}
-
 static void on_probe_reply(void *user, const struct nl_rpc_status *status,
                            ProtobufCMessage *message) {
     struct nl_client_node *witness = user;
@@ -207,11 +183,7 @@ static void on_probe_reply(void *user, const struct nl_rpc_status *status,
     if (reply != NULL && reply->quorum) {
         client->monitor.next_probe = (size_t)(witness - client->nodes);
     }
-    if (nl_client_is_transient(status->code)) {
-        judge_older_node(client, witness, SILENT);
-    } else {
-        judge_older_node(client, witness,
-                         reply != NULL && !reply->quorum ? "failed: no quorum" : NULL);
+    if (!nl_client_is_transient(status->code)) {
         leave_failed_nodes(client, witness, reply);
     }
     nl_rpc_message_free(message);
@@ -220,9 +192,8 @@ static void on_probe_reply(void *user, const struct nl_rpc_status *status,
 static void send_probe(const struct nl_client_node *node, struct nl_rpc_channel *channel,
                        nl_rpc_unary_cb done, void *user, struct nl_rpc_call **ret) {
     static const Nodelink__V1__GetStatusRequest REQUEST = NL_BRIEF_STATUS_REQUEST;
-    const struct nl_rpc_call_options options = {
-        .metadata = nl_client_metadata_for(node->client, node->address),
-        .timeout_ms = PROBE_TIMEOUT_MS};
+    const struct nl_rpc_call_options options = {.metadata = nl_client_metadata(node->client),
+                                                .timeout_ms = PROBE_TIMEOUT_MS};
     if (channel != NULL) {
         (void)nl_rpc_unary(channel, &nodelink__v1__control_service__descriptor, "GetStatus",
                            &options, &REQUEST.base, done, user, ret);
@@ -249,16 +220,6 @@ static void probe_another_node(struct nl_client *client, const struct nl_client_
             monitor->probed_ms = monitor->tick_ms;
             probe(client, node);
             return;
-        }
-    }
-}
-
-// A node of version 0.2.0 sends no heartbeats, and keeps its streams open without a quorum.
-static void probe_older_nodes(struct nl_client *client) {
-    for (struct nl_monitored_call *m = client->monitor.calls; m != NULL; m = m->next) {
-        m->awaits_probe = m->rules.prompt && is_from_older_node(m) && m->silent_ms >= TIMEOUT_MS;
-        if (m->awaits_probe && m->node->probe == NULL) {
-            probe(client, m->node);
         }
     }
 }
@@ -394,7 +355,6 @@ static void count_silence(struct nl_client *client, uint64_t elapsed_ms) {
             m->silent_ms = 0;
         }
         m->activity = activity;
-        m->node->has_heartbeats |= activity.has_heartbeats;
         if (is_closed) {
             forget_call(&client->monitor, m);
         }
@@ -430,7 +390,6 @@ static void on_tick(uv_timer_t *timer) {
     monitor->tick_ms += elapsed_ms;
     count_silence(client, elapsed_ms < TICK_MS_MAX ? elapsed_ms : TICK_MS_MAX);
     end_silent_streams(client);
-    probe_older_nodes(client);
     if (monitor->calls == NULL) {
         uv_timer_stop(timer);
         return;
@@ -496,24 +455,12 @@ static uint32_t choose_heartbeat_ms(const struct nl_monitor *monitor,
     return HEARTBEAT_MS;
 }
 
-// An older node would reject the stream's token, and that error would end the command.
-static void skip_abandoned_nodes(struct nl_client *client) {
-    for (size_t i = 0; i < client->n_nodes; i++) {
-        const char *address = nl_client_address(client);
-        if (!nl_client_incarnation_suspects(client->incarnation, address)) {
-            return;
-        }
-        nl_client_next(client, address);
-    }
-}
-
 int nl_client_start_stream(struct nl_client *client, const struct nl_client_stream *stream,
                            struct nl_rpc_call **ret) {
     // Another stream may have moved the client back to the node that this one has just left.
     if (stream->avoid != NULL) {
         nl_client_next(client, stream->avoid);
     }
-    skip_abandoned_nodes(client);
     struct nl_client_node *node = &client->nodes[client->current];
     struct nl_rpc_channel *channel = nl_client_node_channel(client, node);
     if (channel == NULL) {
@@ -527,10 +474,8 @@ int nl_client_start_stream(struct nl_client *client, const struct nl_client_stre
     int rc = nl_rpc_call_start(channel, &nodelink__v1__control_service__descriptor, stream->method,
                                &options, stream->handler, stream->user, ret);
     if (rc == NL_OK) {
-        const struct nl_monitor_rules rules = {.repeat = NL_CLIENT_READ,
-                                               .heartbeat_ms = options.heartbeat_ms,
-                                               .prompt = stream->prompt,
-                                               .bulky = stream->bulky};
+        const struct nl_monitor_rules rules = {
+            .repeat = NL_CLIENT_READ, .heartbeat_ms = options.heartbeat_ms, .bulky = stream->bulky};
         nl_monitor_add(client, node, *ret, &rules);
     }
     return rc;

@@ -10,6 +10,7 @@
 #include "common/base/clock.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
+#include "common/base/secret.h"
 #include "common/base/text.h"
 #include "common/json/jwt_parts.h"
 #include "common/proto/command_tokens.h"
@@ -72,18 +73,10 @@ static bool replace_token(struct nl_client *client, const char *token) {
     while (entry->value != client->authorization) {
         entry++;
     }
-    explicit_bzero(client->authorization, strlen(client->authorization));
-    free(client->authorization);
+    nl_free_secret(client->authorization);
     entry->value = client->authorization = value;
     client->token_version++;
     return true;
-}
-
-static void forget_jwt(struct nl_renewal *r) {
-    if (r->jwt != NULL) {
-        explicit_bzero(r->jwt, strlen(r->jwt));
-    }
-    free(r->jwt);
 }
 
 static void warn(const char *what, const char *why) {
@@ -161,8 +154,7 @@ static void renew_at_github(struct nl_renewal *r) {
         r->claims = json_incref(claims);
     }
     json_decref(claims);
-    explicit_bzero(token, strlen(token));
-    free(token);
+    nl_free_secret(token);
 }
 
 static bool uses_exchanged_token(const struct nl_client *client) {
@@ -193,7 +185,7 @@ static void use_exchanged_token(struct nl_renewal *r, const ProtobufCMessage *me
     explicit_bzero(token, sizeof token);
 }
 
-// Released nodes use these words too.
+// The node reports no reason code for this refusal.
 bool nl_renewal_is_requested(const char *message) {
     return strstr(message, "the token is valid") != NULL &&
            strstr(message, "run nodelink login") != NULL;
@@ -286,7 +278,7 @@ static bool remember_jwt(struct nl_renewal *r) {
     if (copy == NULL) {
         return false;
     }
-    forget_jwt(r);
+    nl_free_secret(r->jwt);
     r->jwt = r->exchange.id_token = copy;
     return true;
 }
@@ -325,8 +317,8 @@ void nl_renewal_explain(const struct nl_client *client, struct nl_client_error *
         memcpy(refusal, error->text, sizeof refusal);
         nl_text_format(error->text, sizeof error->text,
                        "the command's user token has expired, was revoked, or was displaced by the "
-                       "limit of %d parallel commands for one subject (16 until all nodes are "
-                       "upgraded), and the JWT cannot replace it: %s",
+                       "limit of %d parallel commands for one subject, "
+                       "and the JWT cannot replace it: %s",
                        NL_COMMAND_TOKENS_MAX, refusal);
     }
 }
@@ -453,7 +445,7 @@ static void log_out(struct nl_client *client) {
 static void on_timer_closed(uv_handle_t *handle) {
     struct nl_renewal *r = handle->data;
     json_decref(r->claims);
-    forget_jwt(r);
+    nl_free_secret(r->jwt);
     explicit_bzero(r->secret, sizeof r->secret);
     free(r);
 }

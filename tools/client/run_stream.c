@@ -107,7 +107,6 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     enum nl_retry retry =
         nl_client_stream_failed(s->client, call, status, s->address, s->token_version, &error);
     s->call = NULL;
-    s->unsupported = status->code == NL_RPC_UNIMPLEMENTED;
     bool at_once = retry == NL_RETRY_NEW_TOKEN || (s->retry_ms == 0 && error.retry_ms == 0);
     s->retry_ms = at_once ? 1 : s->opened_ms + RETRY_MS;
     if (retry == NL_RETRY_NEXT_NODE && !s->dropped && !s->ended) {
@@ -119,16 +118,14 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
 // ---- opening -----------------------------------------------------------------
 
 bool nl_run_stream_is_due(const struct nl_run_stream *stream) {
-    return stream->call == NULL && !stream->ended && nl_clock_mono_ms() >= stream->retry_ms &&
-           !(stream->unsupported &&
-             strcmp(stream->address, nl_client_address(stream->client)) == 0);
+    return stream->call == NULL && !stream->ended && nl_clock_mono_ms() >= stream->retry_ms;
 }
 
 void nl_run_stream_open(struct nl_run_stream *stream,
                         const Nodelink__V1__WatchRunRequest *request) {
     static const struct nl_rpc_handler handler = {.on_message = on_message, .on_closed = on_closed};
     const struct nl_client_stream options = {
-        .method = "WatchRun", .handler = &handler, .user = stream, .prompt = true};
+        .method = "WatchRun", .handler = &handler, .user = stream};
     stream->heard = stream->dropped = false;
     stream->opened_ms = nl_clock_mono_ms();
     stream->token_version = nl_client_token_version(stream->client);

@@ -28,7 +28,6 @@ struct nl_run_stream {
     uint64_t retry_ms;  // the next stream is not due earlier
     bool heard;         // the open stream has sent its first event
     bool dropped;       // the open stream was cancelled, and its events are ignored
-    bool unsupported;   // the node at `address` is too old
     bool ended;         // the last event has arrived
 };
 

@@ -46,7 +46,7 @@ void nl_shared_classify(struct nl_client_node *node, const Nodelink__V1__GetStat
 // Removed members stay in the list, because `node remove` waits for them to stop.
 void nl_shared_learn(struct nl_client_node *node, const Nodelink__V1__GetStatusReply *status) {
     nl_shared_classify(node, status);
-    if (node->kind != NL_ADDRESS_SHARED || status->rules < NL_FORWARD_RULES) {
+    if (node->kind != NL_ADDRESS_SHARED) {
         return;
     }
     for (size_t i = 0; i < status->n_members; i++) {
@@ -129,15 +129,6 @@ void nl_shared_explain_stream(struct nl_client *client, struct nl_client_error *
 // ---- forwarded calls -------------------------------------------------------
 
 bool nl_shared_read_failure(struct nl_client_error *error) {
-    // An older node would serve the call itself, so it is sent in a form that such a node rejects.
-    if (error->code == NL_RPC_UNAUTHENTICATED && error->reason == NL_RPC_REASON_NO_TOKEN) {
-        error->code = NL_RPC_UNAVAILABLE;
-        nl_text_format(error->text, sizeof error->text,
-                       "a node behind %s is too old to forward the request", error->address);
-        snprintf(error->next, sizeof error->next,
-                 "finish the upgrade of the nodes, or run this command where they can be reached");
-        return true;
-    }
     if (error->reason == NL_RPC_REASON_FORWARD_FAILED ||
         error->reason == NL_RPC_REASON_FORWARD_UNREACHABLE) {
         error->unreachable = error->reason == NL_RPC_REASON_FORWARD_UNREACHABLE;

@@ -30,11 +30,6 @@ struct tail_read {
     struct nl_buf piece;
 };
 
-static void on_task(void *user, const Nodelink__V1__Task *task) {
-    (void)user;
-    (void)task;
-}
-
 static void on_output(void *user, enum nl_stream stream, const uint8_t *data, size_t len) {
     struct tail_read *l = user;
     if (stream != l->which || l->at >= l->to) {
@@ -84,11 +79,8 @@ static void on_end(void *user, const struct nl_client_error *error,
 
 static bool read_output_range(struct nl_client *client, const struct nl_follow_options *options,
                               struct tail_read *l) {
-    static const struct nl_follow_events EVENTS = {.on_task = on_task,
-                                                   .on_output = on_output,
-                                                   .on_gap = on_gap,
-                                                   .on_totals = on_totals,
-                                                   .on_end = on_end};
+    static const struct nl_follow_events EVENTS = {
+        .on_output = on_output, .on_gap = on_gap, .on_totals = on_totals, .on_end = on_end};
     l->over = l->failed = l->gap = false;
     if (nl_follow_start(client, options, &EVENTS, l, &l->stream) != NL_OK) {
         l->failed = true;
@@ -156,8 +148,7 @@ bool nl_tail_find(struct nl_client *client, struct nl_follow_options *options, u
     if (ok && !l.counted) {
         ok = false;
         l.error = (struct nl_client_error){
-            .code = NL_RPC_UNIMPLEMENTED,
-            .text = "this node runs an older version that does not report the size of the output"};
+            .code = NL_RPC_UNIMPLEMENTED, .text = "the node did not report the size of the output"};
     }
     options->attempt = how.attempt = ok ? l.attempt : options->attempt;
     for (int i = 0; ok && i < NL_N_STREAMS; i++) {

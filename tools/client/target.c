@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 
 #include "common/base/err.h"
+#include "common/base/secret.h"
 #include "common/config/config.h"
 #include "common/config/textfile.h"
 #include "common/proto/names.h"
@@ -95,8 +96,7 @@ int nl_client_read_token(const char *path, char **ret) {
         return rv;
     }
     if (!looks_like_jwt(text)) {
-        explicit_bzero(text, strlen(text));
-        free(text);
+        nl_free_secret(text);
         return rv;
     }
     text[strcspn(text, " \t\r\n")] = '\0';

@@ -134,10 +134,6 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     }
     enum nl_retry retry =
         nl_client_stream_failed(b->client, call, status, b->address, b->token_version, &b->error);
-    if (status->code == NL_RPC_UNIMPLEMENTED) {
-        snprintf(b->error.text, sizeof b->error.text,
-                 "this node's version does not support online backups; upgrade it");
-    }
     if (status->code == NL_RPC_DEADLINE_EXCEEDED && b->why[0] != '\0') {
         snprintf(b->error.text, sizeof b->error.text, "%s", b->why);
     }

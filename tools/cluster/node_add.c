@@ -247,10 +247,7 @@ static int inherit_settings(struct job *j, Nodelink__V1__ChangeNodeRequest reque
     rc = nl_node_secrets_inherit(j->cli, &j->secrets, reply->settings, !j->moves);
     FILE *out = rc == NL_EXIT_OK && !j->moves ? fmemopen(plan, size - 1, "a") : NULL;
     if (out != NULL) {
-        fputs(*reply->settings != '\0'
-                  ? "\nIts settings, from the cluster and --set:"
-                  : "\nThe nodes are too old to pass on their settings; use --set.",
-              out);
+        fputs("\nIts settings, from the cluster and --set:", out);
         for (const char *line = j->secrets.settings; *line != '\0'; line += strspn(line, "\n")) {
             size_t len = strcspn(line, "\n"), key_len = strcspn(line, " \n");
             bool hidden =

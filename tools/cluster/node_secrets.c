@@ -9,6 +9,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/secret.h"
 #include "common/base/text.h"
 #include "common/contexts/conf.h"
 #include "common/tls/renew.h"
@@ -221,7 +222,7 @@ int nl_node_secrets_inherit(const struct nl_cli *cli, struct nl_node_secrets *s,
         return report_invalid_input(
             cli,
             "use the admin token, or --set admin-token-sha256=HASH from a node's configuration",
-            "the nodes are too old to pass on the admin token's hash");
+            "the cluster's settings do not include the admin token's hash");
     }
     if (s->admin_sha256 == NULL) {
         uint8_t hash[NL_SHA256_LEN];
@@ -234,10 +235,7 @@ int nl_node_secrets_inherit(const struct nl_cli *cli, struct nl_node_secrets *s,
 }
 
 void nl_node_secrets_close(struct nl_node_secrets *s) {
-    if (s->secret != NULL) {
-        explicit_bzero(s->secret, strlen(s->secret));
-    }
-    free(s->secret);
+    nl_free_secret(s->secret);
     free(s->admin_sha256);
     free(s->dir);
     free(s->ca);

@@ -26,8 +26,7 @@ int nl_node_secrets_open(const struct nl_cli *cli, const struct nl_node_options 
                          const char *cluster, const char *name, const char *host,
                          struct nl_node_secrets *ret);
 // Copies the admin token hashes from the cluster's shared settings, and with `all` the other
-// settings too. --set overrides them. `shared` is empty if the node is too old to send it. Returns
-// an exit code.
+// settings too. --set overrides them. Returns an exit code.
 int nl_node_secrets_inherit(const struct nl_cli *cli, struct nl_node_secrets *secrets,
                             const char *shared, bool all);
 void nl_node_secrets_close(struct nl_node_secrets *secrets);

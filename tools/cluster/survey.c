@@ -118,6 +118,7 @@ static void read_linearizably(const struct asking *a, const struct nl_survey *su
         .request = lists ? &list.base : &request.base,
         .timeout_ms = a->timeout_ms > NL_SURVEY_MS ? a->timeout_ms : NL_SURVEY_MS,
         .only = find_responding_address(survey),
+        .any_version = true,
     };
     *ret = (struct read_result){.kind = NL_READ_NO_ANSWER};
     for (int i = count_tries(a->client); i > 0 && ret->kind == NL_READ_NO_ANSWER; i--) {

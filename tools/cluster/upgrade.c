@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/base/text.h"
+#include "common/proto/feature_version.h"
 
 typedef Nodelink__V1__GetStatusReply Reply;
 
@@ -101,6 +102,13 @@ void nl_upgrade_judge(const struct nl_overview *o, uint64_t committed, struct nl
     if (!o->linearizable && ret->n_reasons == 0) {
         add_wait_reason(ret,
                         "the leader could not confirm its leadership. Next: try again in a moment");
+    }
+    // Once a node has been upgraded, finishing the upgrade is the quickest repair.
+    const Reply *newest = find_newest_version(o, &ret->mixed);
+    if (newest != NULL && newest->rules < NL_FEATURE_VERSION_OLDEST) {
+        add_wait_reason(ret,
+                        "nodes older than 0.5.0 cannot be upgraded one at a time. Next: stop all "
+                        "nodes, upgrade them and start them (docs/guides/upgrades.md)");
     }
     const struct nl_node_view *next = choose_next_node(o, &ret->mixed);
     ret->next = ret->n_reasons == 0 ? next : NULL;

@@ -18,9 +18,8 @@ static json_t *node_json(const struct nl_overview *o, const struct nl_node_view 
     }
     return json_pack(
         "{s:s, s:b, s:s, s:o, s:I, s:o}", "name", node->name, "leads",
-        (int)(node->id == o->leader_id), "version", r->version, "rules",
-        r->rules > 0 ? json_integer(r->rules) : json_null(), "uptime_ms", (json_int_t)r->uptime_ms,
-        "disk_free_bytes",
+        (int)(node->id == o->leader_id), "version", r->version, "rules", json_integer(r->rules),
+        "uptime_ms", (json_int_t)r->uptime_ms, "disk_free_bytes",
         r->disk_free_min > 0 ? json_integer((json_int_t)r->disk_free_bytes) : json_null());
 }
 
@@ -49,7 +48,7 @@ static void print_table(const struct nl_overview *o) {
         nl_table_add(&table, "%s", o->nodes[i].id == o->leader_id ? "yes" : "-");
         nl_table_add(&table, "%s", r != NULL ? r->version : "-");
         snprintf(text, sizeof text, "%u", r != NULL ? r->rules : 0);
-        nl_table_add(&table, "%s", r != NULL && r->rules > 0 ? text : "-");
+        nl_table_add(&table, "%s", r != NULL ? text : "-");
         nl_table_add(&table, "%s", r != NULL ? nl_format_age(text, r->uptime_ms) : "-");
         nl_table_add(
             &table, "%s",

@@ -131,11 +131,6 @@ static void add_effects(const struct nl_plan *plan,
             json_pack("{s:o, s:o, s:o}", "kind", nl_output_string(effect->kind), "name",
                       nl_output_string(effect->name), "text", nl_output_string(effect->text)));
     }
-    if (!reply->with_effects) {
-        json_array_append_new(plan->warnings,
-                              json_string("the node is too old to list the effects of the changes "
-                                          "on permissions, hosts and secrets"));
-    }
     if (reply->effects_omitted + reply->warnings_omitted > 0) {
         json_array_append_new(plan->warnings,
                               json_sprintf("%u more warnings and %u more effects are not shown; "
@@ -158,12 +153,6 @@ static int validate_changes(const struct nl_plan *plan, struct nl_current *curre
         rc = report_problems(current->cli, plan, (const void *)reply);
         add_effects(plan, (const void *)reply);
     } else {
-        if (current->error.code == NL_RPC_UNIMPLEMENTED) {
-            snprintf(current->error.text, sizeof current->error.text,
-                     "the node at %s is too old for nodelink apply; nothing was changed",
-                     current->error.address);
-            snprintf(current->error.next, sizeof current->error.next, "upgrade all nodes");
-        }
         rc = nl_cli_fail_call(current->cli, &current->error, "check the changes");
     }
     nl_rpc_message_free(reply);
@@ -242,7 +231,6 @@ static void print_summary(const struct nl_plan *plan, bool dry_run) {
 static json_t *plan_json(const struct nl_plan *plan, bool dry_run) {
     static const char *const RESULTS[] = {[NL_STEP_NOT_APPLIED] = "not_applied",
                                           [NL_STEP_APPLIED] = "applied",
-                                          [NL_STEP_FAILED] = "failed",
                                           [NL_STEP_UNKNOWN] = "unknown"};
     json_t *changes = json_array();
     for (size_t i = 0; i < plan->n; i++) {
@@ -264,19 +252,6 @@ static json_t *plan_json(const struct nl_plan *plan, bool dry_run) {
 
 // ---- applying ----------------------------------------------------------------
 
-static bool apply_step(struct nl_step *step, struct nl_current *current) {
-    struct nl_client_call call = {.repeat = NL_CLIENT_IDEMPOTENT};
-    call.request = nl_change_request(step->change, &call.method);
-    // A retried removal fails with NOT_FOUND if the first attempt succeeded, so that counts as
-    // success.
-    bool ok = nl_current_call(current, call, NULL) ||
-              (step->change->remove_schedule != NULL && current->error.code == NL_RPC_NOT_FOUND);
-    step->result = ok                                            ? NL_STEP_APPLIED
-                   : current->error.outcome == NL_CLIENT_UNKNOWN ? NL_STEP_UNKNOWN
-                                                                 : NL_STEP_FAILED;
-    return ok;
-}
-
 static int report_write_failure(struct nl_current *current, const char *what) {
     // Replace the node's error text, because it describes only the last attempt.
     if (current->error.outcome == NL_CLIENT_UNKNOWN) {
@@ -287,38 +262,12 @@ static int report_write_failure(struct nl_current *current, const char *what) {
     return NL_EXIT_FAILED;
 }
 
-// Applies the changes one by one, for nodes that lack ApplyChanges. Stops at the first failure,
-// because later changes may depend on the failed one.
-static int apply_steps_one_by_one(const struct nl_cli *cli, const struct nl_plan *plan,
-                                  struct nl_current *current) {
-    for (size_t i = 0; i < plan->n; i++) {
-        struct nl_step *step = &plan->steps[i];
-        if (!apply_step(step, current)) {
-            char what[512];
-            snprintf(what, sizeof what, "%s %s %s", ACTION_NAMES[get_step_action(step)],
-                     NL_KIND_INFO[step->kind].name, step->name);
-            snprintf(current->error.next, sizeof current->error.next,
-                     "%zu of %zu changes were applied before this one; run the same command again "
-                     "to apply the rest",
-                     i, plan->n);
-            return report_write_failure(current, what);
-        }
-        if (nl_output_is_text(cli)) {
-            print_step("", step, true, false);
-        }
-    }
-    return NL_EXIT_OK;
-}
-
 static int apply_changes(const struct nl_cli *cli, const struct nl_plan *plan,
                          struct nl_current *current,
                          const Nodelink__V1__ListChangeProblemsRequest *request) {
     const struct nl_client_call call = {
         .method = "ApplyChanges", .request = &request->base, .repeat = NL_CLIENT_IDEMPOTENT};
     bool ok = nl_current_call(current, call, NULL);
-    if (!ok && current->error.code == NL_RPC_UNIMPLEMENTED) {
-        return apply_steps_one_by_one(cli, plan, current);
-    }
     // ABORTED means that a concurrent request changed the objects. That request may have been an
     // earlier attempt of this one, so the outcome is unknown.
     bool unknown = !ok && (current->error.outcome == NL_CLIENT_UNKNOWN ||

@@ -134,7 +134,7 @@ int nl_crontab_add_environment(struct nl_crontab_import *import, char *text) {
         nl_crontab_parse_environment_line(strsep(&text, "\n"), &line);
         if (line.kind == NL_CRONTAB_INVALID) {
             refuse(import, line.problem, line.fix);
-        } else if (line.kind == NL_CRONTAB_VARIABLE && !nl_args_among(line.name, SET_BY_CRON)) {
+        } else if (line.kind == NL_CRONTAB_VARIABLE && !nl_text_is_listed(line.name, SET_BY_CRON)) {
             rv = set_variable(import, import->environment, &line);
         }
     }
@@ -149,7 +149,7 @@ static bool is_boot(const struct nl_crontab_line *job) {
 
 static bool has_here_documents(const char *shell) {
     static const char *const SHELLS[] = {"sh", "bash", "dash", "ash", "ksh", "mksh", "zsh", NULL};
-    return nl_args_among(strrchr(shell, '/') + 1, SHELLS);
+    return nl_text_is_listed(strrchr(shell, '/') + 1, SHELLS);
 }
 
 static bool starts_with_word(const char *text, const char *word) {

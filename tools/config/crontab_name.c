@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/shell/program.h"
 #include "tools/config/crontab.h"
 #include "tools/core/args.h"
@@ -24,13 +25,13 @@ static const char *find_program(char *command) {
     command[strcspn(command, "<>")] = '\0';
     for (const char *word = strtok_r(command, SEPARATORS, &rest); word != NULL;
          word = strtok_r(NULL, SEPARATORS, &rest)) {
-        const char *name = nl_shell_base_name(word);
-        if (nl_args_among(name, PREPARATIONS)) {
+        const char *name = basename(word);
+        if (nl_text_is_listed(name, PREPARATIONS)) {
             return NULL;
         }
         bool is_argument = strchr(word, '=') != NULL || strstr(word, ".lock") != NULL ||
                            word[0] == '-' || !isalpha((unsigned char)name[0]);
-        if (!is_argument && !nl_args_among(name, WRAPPERS)) {
+        if (!is_argument && !nl_text_is_listed(name, WRAPPERS)) {
             return name;
         }
     }

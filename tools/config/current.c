@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
 
@@ -34,7 +35,6 @@ int nl_current_open(struct nl_current *current, const struct nl_cli *cli, const 
         return rc;
     }
     current->user = reply->user;
-    current->feature_version = reply->feature_version;
     for (size_t i = 0; i < reply->n_verbs; i++) {
         current->is_admin = current->is_admin || strcmp(reply->verbs[i], "admin") == 0;
     }
@@ -135,6 +135,6 @@ bool nl_current_read(struct nl_current *current, enum nl_kind kind) {
 bool nl_is_automatic(enum nl_kind kind, const json_t *definition) {
     static const char *const BUILT_IN[] = {"viewer", "operator", "admin", NULL};
     const char *name = json_string_value(json_object_get(definition, "name"));
-    return kind == NL_KIND_ROLE ? name != NULL && nl_args_among(name, BUILT_IN)
+    return kind == NL_KIND_ROLE ? name != NULL && nl_text_is_listed(name, BUILT_IN)
                                 : json_is_true(json_object_get(definition, "sso"));
 }

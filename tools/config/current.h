@@ -11,7 +11,6 @@ struct nl_current {
     const char
         *user;  // the caller's name; "" for an admin token from the node's configuration file
     bool is_admin;
-    uint32_t feature_version;
     json_t *objects[NL_KINDS];     // name -> definition, sorted by name; NULL: not read
     json_t *sso_users;             // name -> nl_definition_of_sso_user; read with the users
     json_t *identities;            // name -> identity, of every linked user

@@ -39,8 +39,8 @@ static json_t *build_export_list(enum nl_kind kind, json_t *objects) {
 }
 
 // Adds the `wanted` kinds to the document. If `wanted` is NULL, adds all kinds except those that
-// the caller may not read or the node does not support. An omitted kind has no list, so `apply
-// --prune` does not remove its objects.
+// the caller may not read. An omitted kind has no list, so `apply --prune` does not remove its
+// objects.
 static bool collect_objects(struct nl_current *current, const bool *wanted, json_t *document) {
     for (int i = 0; i < NL_KINDS; i++) {
         enum nl_kind kind = (enum nl_kind)i;
@@ -49,11 +49,10 @@ static bool collect_objects(struct nl_current *current, const bool *wanted, json
             continue;
         }
         if (!nl_current_read(current, kind)) {
-            if (wanted != NULL || current->error.code != NL_RPC_UNIMPLEMENTED) {
-                return false;
-            }
-        } else if (json_object_set_new(document, NL_KIND_INFO[kind].list,
-                                       build_export_list(kind, current->objects[kind])) != 0) {
+            return false;
+        }
+        if (json_object_set_new(document, NL_KIND_INFO[kind].list,
+                                build_export_list(kind, current->objects[kind])) != 0) {
             return nl_current_no_memory(current);
         }
     }

@@ -11,6 +11,7 @@
 
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/secret.h"
 #include "common/config/textfile.h"
 #include "common/json/message.h"
 #include "common/proto/display.h"
@@ -135,8 +136,7 @@ static int read_value_file(struct nl_files *files, const char *path, json_t **re
     if (rv == NL_OK) {
         record_used_file(files, full);
         *ret = json_string(text);
-        explicit_bzero(text, strlen(text));
-        free(text);
+        nl_free_secret(text);
     }
     return rv;
 }
@@ -161,7 +161,7 @@ static int resolve_reference(struct nl_files *files, json_t *object, const json_
                               : NL_OK;
     if (rv != NL_OK) {
         return nl_yaml_fail(&files->error, line, "%s: cannot read the file that it names: %s", used,
-                            nl_strerror(rv));
+                            nl_textfile_problem(rv));
     }
     value = path != NULL ? value : json_string(getenv(variable));
     // Reject an empty value. The cluster would keep the stored secret, which would hide the
@@ -343,7 +343,7 @@ int nl_files_parse(struct nl_files *files, const char *path, char *take_data, si
     if (set_current_file(files, path) != NL_OK || files->schema == NULL) {
         rv = NL_ENOMEM;
     } else if (rv == NL_EINVAL) {
-        nl_yaml_fail(&files->error, 0, "not a text file; save it as UTF-8");
+        nl_yaml_fail(&files->error, 0, "%s", nl_textfile_problem(rv));
     } else if (rv == NL_OK) {
         const struct nl_yaml_handler handler = {files->schema, on_list, on_object, files};
         join_surrogates(text);

@@ -177,7 +177,7 @@ static int read_text(const struct source *source, const char *path, char **ret) 
     rv = nl_textfile_clean(data, len, ret);
     if (rv == NL_OK && (has_returns || strlen(*ret) != len)) {
         fprintf(stderr,
-                "nodelink: note: %s has Windows line ends, a byte order mark, UTF-16 or "
+                "nodelink: note: %s has Windows line ends, a byte order mark or "
                 "no-break spaces, which cron misreads; it was read as plain text\n",
                 source->name);
     }
@@ -205,7 +205,7 @@ static int convert_file(struct nl_crontab_import *import, const char *path, bool
     if (rv == NL_OK) {
         return NL_EXIT_OK;
     }
-    const char *why = rv == NL_EINVAL ? "not a text file; save it as UTF-8" : nl_strerror(rv);
+    const char *why = nl_textfile_problem(rv);
     return nl_cli_usage(source->cli, "cannot read %s: %s", source->name,
                         rv == NL_ETOOBIG ? "it is larger than 256 KiB; split it" : why);
 }

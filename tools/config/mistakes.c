@@ -95,10 +95,6 @@ static int check_object(const struct nl_cli *cli, const struct nl_plan *plan,
     struct nl_mistakes found = nl_warnings_begin(cli);
     char line[NL_MISTAKE_LINE_SIZE];
     nl_mistakes_of_definition(&object->change->base, NULL, &found);
-    if (object->change->job != NULL) {
-        // An older node reads only this field, and does not know the rules of --no-warn.
-        object->change->job->strict = cli->strict && cli->no_warn.count == 0;
-    }
     if (nl_mistakes_refusal(&found, cli->strict, line)) {
         json_t *text = describe(object, &found.items[0], line);
         nl_cli_error(cli, "INVALID_ARGUMENT", NULL, "%s",

@@ -6,9 +6,7 @@
 
 #include "common/base/text.h"
 #include "common/json/plan.h"
-#include "common/proto/definition_version.h"
 #include "common/proto/messages.h"
-#include "common/proto/plan.h"
 #include "common/proto/users.h"
 #include "tools/config/sso_users.h"
 
@@ -134,33 +132,8 @@ static bool mark_new_secrets(const struct nl_step *step, struct nl_current *curr
     return true;
 }
 
-// Checks that the cluster supports the step's options. An older node would store unknown
-// options and ignore them.
-static bool is_supported(const struct nl_step *step, struct nl_current *current) {
-    uint32_t version = 0;
-    if (step->kind == NL_KIND_SCHEDULE) {
-        version = nl_plan_version(step->change->schedule->schedule->plan);
-    } else if (step->kind == NL_KIND_JOB) {
-        version = nl_job_rules_version(step->change->job->job->rollout);
-    }
-    struct nl_needed_feature needed = nl_change_needs(step->change);
-    if (needed.version == 0) {
-        needed = (struct nl_needed_feature){version, "the rollout options"};
-    }
-    if (needed.version <= current->feature_version) {
-        return true;
-    }
-    current->error = (struct nl_client_error){.code = NL_RPC_FAILED_PRECONDITION,
-                                              .next = "upgrade all nodes, then try again"};
-    snprintf(current->error.text, sizeof current->error.text,
-             "not every node supports %s of %s %s; nothing was changed", needed.what,
-             NL_KIND_INFO[step->kind].name, step->name);
-    return false;
-}
-
 // Adds the cluster's defaults to the planned schedule, so that the diff shows them. If the cluster
-// will store the schedule without defaults, or keeps one that was stored so, adds the warning from
-// nl_schedule_warning to the plan, if there is one.
+// keeps a schedule that was stored without them, adds its warning from nl_schedule_warning.
 static void add_cluster_defaults(struct nl_plan *plan, struct nl_step *step,
                                  const struct nl_current *current) {
     const Nodelink__V1__Schedule *schedule = step->change->schedule->schedule;
@@ -170,9 +143,7 @@ static void add_cluster_defaults(struct nl_plan *plan, struct nl_step *step,
         json_decref(step->after);
         step->after = json_deep_copy(step->before);
     }
-    if (current->feature_version < NL_PLAN_VERSION) {
-        warning = nl_schedule_warning(schedule);
-    } else if (nl_json_plan_as_stored(step->after, schedule->plan, step->before)) {
+    if (nl_json_plan_as_stored(step->after, schedule->plan, step->before)) {
         warning = json_string_value(json_object_get(current->unsafe_schedules, step->name));
     }
     if (warning != NULL) {
@@ -258,9 +229,6 @@ static bool plan_declared_object(struct nl_plan *plan, const struct nl_declared 
         inherit_field(step->after, step->before, "name");
     }
     if (step->kind == NL_KIND_TARGET && !mark_new_secrets(step, current)) {
-        return false;
-    }
-    if (!is_supported(step, current)) {
         return false;
     }
     if (step->kind == NL_KIND_SCHEDULE) {
@@ -493,8 +461,7 @@ static bool read_current_objects(const struct nl_files *files, struct nl_current
     for (int kind = 0; kind < NL_KINDS; kind++) {
         bool needed = files->names[kind] != NULL;
         if ((needed || (prune && current->is_admin)) &&
-            !nl_current_read(current, (enum nl_kind)kind) &&
-            (needed || current->error.code != NL_RPC_UNIMPLEMENTED)) {
+            !nl_current_read(current, (enum nl_kind)kind)) {
             return false;
         }
         *ret_count += json_object_size(current->objects[kind]);

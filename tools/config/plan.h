@@ -5,7 +5,7 @@
 #include "tools/config/current.h"
 #include "tools/config/files.h"
 
-enum nl_step_result { NL_STEP_NOT_APPLIED, NL_STEP_APPLIED, NL_STEP_FAILED, NL_STEP_UNKNOWN };
+enum nl_step_result { NL_STEP_NOT_APPLIED, NL_STEP_APPLIED, NL_STEP_UNKNOWN };
 
 struct nl_step {
     enum nl_kind kind;

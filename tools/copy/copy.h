@@ -11,11 +11,11 @@
 #include "tools/select/select.h"
 
 struct nl_copy_options {
+    struct nl_run_options run;  // must be first; only its rollout flags are set
     bool all, preserve, allow_paused;
     bool recursive;  // set by -r, which is accepted but has no effect
     const char *mode, *owner, *as_user;
-    uint64_t parallel;
-    const char *batch, *pause, *stop_after;
+    uint64_t parallel;  // agents that this process itself probes or reads from at a time
     uint64_t patience_ms;
     uint64_t wait_for_agent_ms;  // 0: fail immediately if the agent is disconnected
     struct nl_arg_list labels, excludes;
@@ -29,8 +29,7 @@ struct nl_copy {
     bool put;                         // true: copy to agents; false: copy from agents
     char **paths;                     // the source paths, without the "AGENT:" prefix
     size_t n_paths;
-    const char *target;  // the target path, without the "AGENT:" prefix
-    bool literal;        // do not expand patterns in the sources, because the agent is too old
+    const char *target;                       // the target path, without the "AGENT:" prefix
     const struct nl_tree_excludes *excludes;  // may be NULL
     bool repeats;  // this copy to many agents has finished on only some of them before
     // Set if a copy to many agents is a step of another command. It is called for each agent on
@@ -61,9 +60,6 @@ void nl_copy_print_sums(const json_t *result);
 
 // Adds the columns CHANGED and UNCHANGED of an agent's result, which may be NULL.
 void nl_copy_add_counts(struct nl_table *table, const json_t *result);
-// Adds the counts of changed and unchanged files to the result of an older agent, which reports
-// none because it replaces every file.
-void nl_copy_complete_counts(json_t *result);
 
 // Returns the options for the run that copies to or from several agents.
 struct nl_run_options nl_copy_run_options(const struct nl_copy_options *options);

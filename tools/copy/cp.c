@@ -12,7 +12,10 @@
 #include "tools/core/hints.h"
 #include "tools/run/batches.h"
 
-enum { PARALLEL_MAX = 200, SOURCES_MAX = 10000 };
+enum {
+    PARALLEL_MAX = 200,  // a copy from agents needs a local process for each
+    SOURCES_MAX = 10000,
+};
 
 #define ARG(f) offsetof(struct nl_copy_options, f)
 static const struct nl_arg ARGS[] = {
@@ -34,16 +37,7 @@ static const struct nl_arg ARGS[] = {
     NL_HOSTS_FROM_ARG(struct nl_copy_options),
     {"dry-run", 0, NL_ARG_BOOL, ARG(dry_run), NULL, NULL,
      "Print the selected agents and the files that would change, without writing anything"},
-    {"parallel", 0, NL_ARG_U64, ARG(parallel), "N", "32",
-     "Maximum number of agents to work on at the same time"},
-    {"batch", 0, NL_ARG_STRING, ARG(batch), "LIST", NULL,
-     "With several agents, copy in batches of these sizes, such as 1,10%,50%; the last size "
-     "repeats"},
-    {"pause", 0, NL_ARG_STRING, ARG(pause), "DURATION", NULL,
-     "With --batch, wait this long between batches. The value 'ask' waits until you run 'nodelink "
-     "run resume RUN'"},
-    {"stop-after", 0, NL_ARG_STRING, ARG(stop_after), "N or P%", NULL,
-     "After the copy has failed on this many agents, do not start it on any further agent"},
+    NL_ROLLOUT_FLAGS(NL_ROLLOUT_OF_CP)  // ends with a comma
     {"wait-for-agent", 0, NL_ARG_DURATION, ARG(wait_for_agent_ms), "DURATION", "0s",
      "How long to wait for a disconnected agent. A copy to or from a single agent also waits this "
      "long if the agent is paused"},
@@ -160,12 +154,10 @@ static int parse_mode_and_owner(const struct nl_cli *cli, struct nl_copy *copy) 
 }
 
 struct nl_run_options nl_copy_run_options(const struct nl_copy_options *o) {
-    return (struct nl_run_options){.patience_ms = o->patience_ms,
-                                   .attempts = 1,
-                                   .parallel = o->parallel,
-                                   .batch = o->batch,
-                                   .pause = o->pause,
-                                   .stop_after = o->stop_after};
+    struct nl_run_options options = o->run;
+    options.patience_ms = o->patience_ms;
+    options.attempts = 1;
+    return options;
 }
 
 // Validates the batch options, so that a mistake is reported before any upload.
@@ -179,14 +171,6 @@ static int check_batches(const struct nl_cli *cli, const struct nl_copy_options 
                             "selector, --label or --all");
     }
     return nl_run_read_batches(cli, &(struct nl_run_plan){.options = &options}, &batches);
-}
-
-// Checks that the nodes support the options. An older node would ignore --allow-paused.
-static int check_node_features(const struct nl_cli *cli, const struct nl_copy_options *o) {
-    const struct nl_run_options options = nl_copy_run_options(o);
-    struct nl_run_plan plan = {.options = &options, .spec = NODELINK__V1__TASK_SPEC__INIT};
-    plan.spec.allow_paused = o->allow_paused;
-    return nl_run_check_features(cli, &plan);
 }
 
 static int copy_many(struct nl_cli *cli, struct nl_copy *copy, enum side side,
@@ -218,8 +202,8 @@ static int start_copy(struct nl_cli *cli, const struct nl_operands *operands,
         side = SEVERAL;
     }
     signal(SIGXFSZ, SIG_IGN);  // a file size limit is reported like a full disk
-    if (o->parallel == 0 || o->parallel > PARALLEL_MAX) {
-        return nl_cli_usage(cli, "--parallel must be between 1 and %d", PARALLEL_MAX);
+    if (o->parallel == 0) {
+        return nl_cli_usage(cli, "--parallel must be at least 1");
     }
     if (side != ONE && strcmp(items[n - 1], "-") == 0) {
         return nl_cli_usage(cli,
@@ -230,7 +214,6 @@ static int start_copy(struct nl_cli *cli, const struct nl_operands *operands,
     rc = rc == NL_EXIT_OK ? check_batches(cli, o, side) : rc;
     rc = rc == NL_EXIT_OK ? parse_mode_and_owner(cli, &copy) : rc;
     rc = rc == NL_EXIT_OK ? check_remote_paths(cli, &copy) : rc;
-    rc = rc == NL_EXIT_OK ? check_node_features(cli, o) : rc;
     if (rc != NL_EXIT_OK) {
         return rc;
     }
@@ -247,7 +230,8 @@ static int start_copy(struct nl_cli *cli, const struct nl_operands *operands,
 }
 
 static int run_cp(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
-    const struct nl_copy_options *o = options;
+    struct nl_copy_options copied = *(const struct nl_copy_options *)options, *o = &copied;
+    o->parallel = o->run.parallel < PARALLEL_MAX ? o->run.parallel : PARALLEL_MAX;
     struct nl_tree_excludes excludes = {0};
     int rc = NL_EXIT_OK;
     for (size_t i = 0; rc == NL_EXIT_OK && i < o->excludes.count; i++) {

@@ -31,15 +31,7 @@ static json_t *parse_agent_result(const struct nl_run_job *job) {
         return NULL;
     }
     json_object_del(result, "stream");
-    nl_copy_complete_counts(result);
     return result;
-}
-
-// Returns the reason why the copy failed on this agent, or NULL if none is known.
-static const char *get_failure_reason(const struct nl_run_job *job) {
-    const struct nl_buf *errors = &job->said[NL_STDERR];
-    return nl_tree_is_flag_refusal((const char *)errors->data, errors->len) ? NL_TREE_TOO_OLD
-                                                                            : job->why;
 }
 
 // The digests are the same for all agents, so print them once.
@@ -70,7 +62,7 @@ static void print_table(const struct nl_run_many *m) {
         nl_table_add(&table, "%s", result != NULL ? size : "-");
         nl_table_add(&table, "%s", job->done ? took : "-");
         nl_copy_add_counts(&table, result);
-        nl_table_add(&table, "%s", get_failure_reason(job) != NULL ? get_failure_reason(job) : "");
+        nl_table_add(&table, "%s", job->why != NULL ? job->why : "");
         json_decref(result);
     }
     nl_table_print(&table, stderr);
@@ -91,8 +83,8 @@ static void print_json(const struct nl_run_many *m) {
         json_object_set_new(copy, "outcome",
                             json_string(job->done ? job->verdict.outcome : "not_started"));
         json_object_set_new(copy, "exit", json_integer(job->verdict.exit_code));
-        if (get_failure_reason(job) != NULL) {
-            json_object_set_new(copy, "reason", json_string(get_failure_reason(job)));
+        if (job->why != NULL) {
+            json_object_set_new(copy, "reason", json_string(job->why));
         }
         if (complaints->len > 0) {
             json_object_set_new(copy, "stderr",
@@ -126,7 +118,7 @@ static void report_failures(const struct nl_run_many *m, bool ok) {
     for (size_t i = 0; tolerated && i < m->n; i++) {
         const struct nl_run_job *job = &m->jobs[i];
         if (!job->done || job->verdict.exit_code != 0) {
-            const char *why = get_failure_reason(job);
+            const char *why = job->why;
             nl_output_notice(m->cli, "the copy to %s has failed%s%s", job->agent,
                              why != NULL ? ": " : "", why != NULL ? why : "");
             tolerated = p->copy->on_failure(p->copy->user, job->agent) == NL_OK;

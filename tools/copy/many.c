@@ -201,10 +201,10 @@ static size_t add_global_flags(const struct nl_cli *cli, char **args) {
     return n;
 }
 
-// Copies this command's flags as typed, except for those that select agents or were overridden.
+// Copies this command's flags as typed, except for those that select agents, control the rollout or
+// were overridden.
 static int build_child_flags(struct many *m) {
-    static const char *const OURS[] = {"all",   "label", "hosts-from", "parallel",
-                                       "batch", "pause", "stop-after", NULL};
+    static const char *const OURS[] = {"all", "label", "hosts-from", NULL};
     const struct nl_operands *typed = m->copy->typed;
     m->flags = calloc(typed->n_flags + 1, sizeof *m->flags);
     for (size_t i = 0; m->flags != NULL && i < typed->n_flags; i++) {
@@ -213,7 +213,7 @@ static int build_child_flags(struct many *m) {
         const struct nl_operands later = {.flags = typed->flags + i + 1,
                                           .n_flags = typed->n_flags - i - 1};
         bool is_list = nl_args_find(m->cli->command->args, flag->name)->type == NL_ARG_LIST;
-        if (nl_args_among(flag->name, OURS) ||
+        if (nl_text_is_listed(flag->name, OURS) || nl_rollout_find(flag->name) != nullptr ||
             (!is_list && nl_args_was_typed(&later, flag->name))) {
             continue;
         }
@@ -469,6 +469,7 @@ static int run_copy_tasks(struct many *m, const struct nl_selected *agents, bool
     const struct nl_run_worker worker = {
         .start = start_job, .stop = stop_job, .user = m, .without_run = alone};
     struct nl_run_options options = nl_copy_run_options(m->copy->options);
+    options.parallel = m->copy->options->parallel;  // a task must not start without its reader
     struct nl_run_plan plan = {
         .options = &options,
         .chosen = agents,
@@ -537,7 +538,7 @@ int nl_copy_check_from_many(struct nl_cli *cli, const struct nl_copy *copy,
                             const struct nl_selected *chosen, json_t *list) {
     struct nl_copy_options options = *copy->options;
     struct nl_copy unbatched = *copy;
-    options.batch = options.pause = options.stop_after = NULL;
+    options.run = (struct nl_run_options){};
     unbatched.options = &options;
     struct many m = {.cli = cli, .copy = &unbatched};
     int rc = add_jobs(&m, chosen);

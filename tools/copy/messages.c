@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "common/term/escape.h"
-#include "common/tree/path.h"
 
 void nl_copy_print_message(const char *agent, const char *text) {
     fprintf(stderr, "nodelink: %s%s", agent != NULL ? agent : "", agent != NULL ? ": " : "");
@@ -20,13 +19,7 @@ void nl_copy_messages_flush(struct nl_copy_messages *m) {
     }
     m->line[m->len] = '\0';
     m->len = 0;
-    if (nl_tree_is_flag_refusal(text, strlen(text))) {
-        m->too_old = true;
-        if (m->will_retry) {
-            return;
-        }
-        text = NL_TREE_TOO_OLD;
-    } else if (strncmp(text, PREFIX, sizeof PREFIX - 1) == 0) {
+    if (strncmp(text, PREFIX, sizeof PREFIX - 1) == 0) {
         text += sizeof PREFIX - 1;
     }
     nl_copy_print_message(m->agent, text);

@@ -11,8 +11,6 @@ enum { NL_COPY_MESSAGE_MAX = 8192 };  // a longer line is split
 // Buffers the standard error of the agent's task. Zero-initialize it and set `agent`.
 struct nl_copy_messages {
     const char *agent;
-    bool will_retry;  // do not print the error if the agent rejects a flag
-    bool too_old;     // the agent refused a flag, and copied nothing
     char line[NL_COPY_MESSAGE_MAX + 1];
     size_t len;
 };

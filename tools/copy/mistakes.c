@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/json/survey.h"
 #include "common/tree/clash.h"
 #include "common/tree/path.h"
@@ -30,7 +31,6 @@ struct check {
     bool many;
     struct nl_copy_intent intent;
     struct nl_mistakes found;
-    size_t too_old;   // agents that cannot take part in the check
     size_t settled;   // agents on which no copy is missing or unfinished
     size_t finished;  // agents on which an earlier copy to many agents has finished
     // An agent that would create the target, and one that would copy into it, or NULL.
@@ -65,11 +65,10 @@ static int ask_agents(struct nl_cli *cli, struct check *c, const char *upload,
         return 128 + SIGINT;
     }
     bool is_check = !c->copy->put || nl_copy_may_be_mistaken(&c->intent, &c->found);
-    if (is_check && (c->too_old > 0 || rv == NL_ETIMEOUT)) {
+    if (is_check && rv == NL_ETIMEOUT) {
         nl_output_note(cli,
                        "nodelink: note: the copy was not checked for likely mistakes on every "
-                       "host, because an agent is too %s\n",
-                       c->too_old > 0 ? "old" : "slow");
+                       "host, because an agent is too slow\n");
     }
     return NL_EXIT_OK;
 }
@@ -119,11 +118,6 @@ static void check_anchored_patterns(struct check *c) {
     }
 }
 
-static bool starts_with_directory(const char *pattern, const char *directory) {
-    size_t len = strlen(directory);
-    return strncmp(pattern, directory, len) == 0 && pattern[len] == '/';
-}
-
 // Returns whether the pattern starts with the path of the source, where no name of the copy does.
 static bool names_source_by_path(const struct nl_copy *copy, const char *source,
                                  const char *pattern) {
@@ -136,15 +130,15 @@ static bool names_source_by_path(const struct nl_copy *copy, const char *source,
         typed[len - 2] = '\0';
     }
     if (!copy->put) {
-        return is_contents && typed[0] == '/' && starts_with_directory(pattern, typed);
+        return is_contents && typed[0] == '/' && nl_text_is_below(pattern, typed);
     }
-    if (is_contents && realpath(typed, other) != NULL && starts_with_directory(pattern, other)) {
+    if (is_contents && realpath(typed, other) != NULL && nl_text_is_below(pattern, other)) {
         return true;
     }
     // In a tree such as app/app, the pattern can match.
     snprintf(other, sizeof other, "%s/%s", typed, typed);
     return (is_contents || (typed[0] != '/' && strchr(typed, '/') != NULL)) &&
-           starts_with_directory(pattern, typed) && !is_directory(other);
+           nl_text_is_below(pattern, typed) && !is_directory(other);
 }
 
 static void check_patterns_with_paths(struct check *c) {
@@ -172,10 +166,9 @@ static void check_patterns_with_paths(struct check *c) {
 
 static bool on_report(void *user, const struct nl_copy_probe_result *result) {
     struct check *c = user;
-    c->too_old += result->too_old;
     bool pending =
         result->output == NULL || json_is_true(json_object_get(result->output, "pending"));
-    c->settled += result->too_old || !pending;
+    c->settled += !pending;
     bool finished = json_is_true(json_object_get(result->output, "finished"));
     c->finished += finished;
     if (json_is_true(json_object_get(result->output, "marked"))) {
@@ -303,7 +296,6 @@ static bool on_outline(void *user, const struct nl_copy_probe_result *result) {
         .preserve = c->copy->options->preserve,
         .uid = c->copy->uid,
         .gid = c->copy->gid};
-    c->too_old += result->too_old;
     if (strncmp(result->errors, NL_TREE_OVERRIDE_PREFIX, strlen(NL_TREE_OVERRIDE_PREFIX)) == 0) {
         add_override(c, result->errors + strlen(NL_TREE_OVERRIDE_PREFIX));
     }

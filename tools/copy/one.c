@@ -121,7 +121,7 @@ static const char *await_line(void *user) {
 }
 
 // Reads the agent's first line in a resumable copy. It tells where to resume and whether the agent
-// can compare files, which older agents cannot.
+// can compare files.
 static bool read_agent_greeting(struct transfer *t) {
     struct nl_tree_place place;
     const char *line = await_line(t);
@@ -385,8 +385,6 @@ static int open_sink(struct transfer *t) {
         .requested = (const char *const *)copy->paths,
         .n_requested = copy->n_paths,
         .excludes = copy->excludes,
-        // Only an agent that is too old for the mistake check sends an overridden file.
-        .may_override = !t->cli->strict,
         .many = copy->n_paths > 1,
         .preserve = copy->options->preserve,
         .set_mode = copy->set_mode,
@@ -455,8 +453,7 @@ static void add_internal_flags(const struct transfer *t, struct nl_copy_task *ta
         argv[n++] = t->key;
     }
     // --from gives the position at which to resume. Even with an empty position, it makes the agent
-    // read the client's request to compare files. An older agent accepts the flag and sends
-    // everything.
+    // read the client's request to compare files.
     if (there != NULL || t->has_request) {
         nl_tree_place_print(there != NULL ? there : &(struct nl_tree_place){0}, place);
         argv[n++] = "--from";
@@ -490,7 +487,6 @@ static int run_task(struct transfer *t) {
         }
         plan.existing = t->task_id != NULL ? &existing : NULL;
         rc = nl_run_one(t->cli, &plan, t->agent);
-        rc = t->messages.too_old ? NL_EXIT_FAILED : rc;
     }
     nl_copy_task_close(&task);
     return rc;
@@ -508,7 +504,6 @@ static bool was_disconnected(int rc) {
 static json_t *finish_and_get_result(struct transfer *t, int *rc) {
     struct nl_tree_totals totals;
     if (t->sink == NULL) {
-        nl_copy_complete_counts(t->result);
         return json_incref(t->result);
     }
     if (was_disconnected(*rc)) {
@@ -606,17 +601,10 @@ static struct transfer *new_transfer(struct nl_cli *cli, const struct nl_copy *c
     return t;
 }
 
-// Returns true if a copy from an agent can be retried with its patterns taken literally. An older
-// agent does not support patterns, but it can send a file whose name looks like one.
-static bool can_retry_as_literal(const struct nl_copy *copy) {
-    return !copy->put && copy->options->excludes.count == 0 &&
-           nl_copy_any_source(copy, nl_tree_path_is_pattern) &&
-           !nl_copy_any_source(copy, nl_tree_path_needs_expansion);
-}
-
 // Sets *ret_again if the data of an interrupted copy was modified and has been deleted, so that the
 // copy must start again. `ret_again` is NULL for the second attempt.
-static int copy_once(struct nl_cli *cli, struct nl_copy *copy, const char *agent, bool *ret_again) {
+static int copy_once(struct nl_cli *cli, const struct nl_copy *copy, const char *agent,
+                     bool *ret_again) {
     struct transfer *t = new_transfer(cli, copy, agent);
     uint64_t begun = nl_clock_mono_ms();
     if (t == NULL) {
@@ -624,14 +612,12 @@ static int copy_once(struct nl_cli *cli, struct nl_copy *copy, const char *agent
     }
     t->task_id = !copy->put && ret_again != NULL ? getenv(NL_COPY_TASK) : NULL;
     int rc = open_source_or_sink(t);
-    t->messages.will_retry = ret_again != NULL && t->task_id == NULL && can_retry_as_literal(copy);
     if (rc == NL_EXIT_OK) {
         rc = run_task(t);
-        copy->literal = copy->literal || (t->messages.will_retry && t->messages.too_old);
         bool stale = t->sink != NULL ? nl_tree_sink_is_stale(t->sink)
                                      : t->key[0] != '\0' && rc == EXIT_STALE;
         json_t *result = finish_and_get_result(t, &rc);
-        if ((stale || copy->literal) && ret_again != NULL && nl_interrupt_count() == 0) {
+        if (stale && ret_again != NULL && nl_interrupt_count() == 0) {
             *ret_again = true;
             json_decref(result);
         } else {
@@ -643,14 +629,9 @@ static int copy_once(struct nl_cli *cli, struct nl_copy *copy, const char *agent
 }
 
 int nl_copy_one(struct nl_cli *cli, const struct nl_copy *copy, const char *agent) {
-    struct nl_copy own = *copy;
     bool again = false;
-    int rc = copy_once(cli, &own, agent, &again);
-    rc = again ? copy_once(cli, &own, agent, NULL) : rc;
-    if (own.literal && rc == NL_EXIT_FAILED) {
-        nl_copy_print_message(agent, "the agent is too old for patterns; upgrade it to use them");
-    }
-    return rc;
+    int rc = copy_once(cli, copy, agent, &again);
+    return again ? copy_once(cli, copy, agent, NULL) : rc;
 }
 
 int nl_copy_check_from_one(struct nl_cli *cli, const struct nl_copy *copy, const char *agent,

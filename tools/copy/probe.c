@@ -80,16 +80,14 @@ static void deliver_result(struct slot *slot, const char *reason, bool succeeded
     struct nl_buf *out = &slot->output[NL_STDOUT], *err = &slot->output[NL_STDERR];
     uint64_t now = nl_clock_mono_ms();
     const char *errors = nl_buf_append(err, "", 1) == NL_OK ? (const char *)err->data : "";
-    bool too_old = nl_tree_is_flag_refusal(errors, strlen(errors));
     const struct nl_copy_probe_result result = {
         .index = slot->index,
-        .reason = too_old ? "the agent is too old for --dry-run; upgrade it" : reason,
+        .reason = reason,
         .succeeded = succeeded,
-        .too_old = too_old,
         .refused = slot->refused,
         .bytes = out,
         .output = json_loadb((const char *)out->data, out->len, JSON_DISABLE_EOF_CHECK, NULL),
-        .errors = too_old ? "" : errors};
+        .errors = errors};
     s->slowest_ms = now - slot->started_ms > s->slowest_ms ? now - slot->started_ms : s->slowest_ms;
     s->deadline_ms = now + STRAGGLER_MS + STRAGGLER_FACTOR * s->slowest_ms;
     if (!s->stopped && !s->probe->on_result(s->probe->user, &result)) {
@@ -114,11 +112,6 @@ static void cancel_task(struct slot *slot) {
     if (nl_client_start(slot->session->client, &call, on_cancelled, slot) != NL_OK) {
         release_slot(slot);
     }
-}
-
-static void on_task(void *user, const Nodelink__V1__Task *task) {
-    (void)user;
-    (void)task;
 }
 
 static void on_output(void *user, enum nl_stream stream, const uint8_t *data, size_t len) {
@@ -163,11 +156,8 @@ static void on_wait(void *user, Nodelink__V1__WaitKind kind, const char *line) {
 }
 
 static void follow_task(void *user, const struct nl_client_error *error) {
-    static const struct nl_follow_events events = {.on_task = on_task,
-                                                   .on_wait = on_wait,
-                                                   .on_output = on_output,
-                                                   .on_gap = on_gap,
-                                                   .on_end = on_end};
+    static const struct nl_follow_events events = {
+        .on_wait = on_wait, .on_output = on_output, .on_gap = on_gap, .on_end = on_end};
     struct slot *slot = user;
     struct session *s = slot->session;
     const struct nl_follow_options options = {.task_id = slot->task_id,
@@ -215,8 +205,8 @@ static void submit_next_task(struct session *s, struct slot *slot) {
     slot->spec.agent_id = s->probe->agents->ids[slot->index];
     slot->submit.task_id = slot->task_id;
     slot->submit.spec = &slot->spec;
-    if (nl_run_submit(s->client, &slot->submit, NULL, s->probe->copy->options->patience_ms,
-                      on_submitted, slot) != NL_OK) {
+    if (nl_run_submit(s->client, &slot->submit, s->probe->copy->options->patience_ms, on_submitted,
+                      slot) != NL_OK) {
         deliver_result(slot, "out of memory", false);
     }
 }

@@ -1,7 +1,6 @@
 // Asks several agents what a copy would change, by running the agent's `receive --dry-run` with an
-// upload. The agents answer without writing anything, and an agent that is too old rejects the
-// flag. Each task is submitted separately, not as a run, so that the client can stop waiting at any
-// time.
+// upload. The agents answer without writing anything. Each task is submitted separately, not as a
+// run, so that the client can stop waiting at any time.
 #ifndef NODELINK_TOOLS_COPY_PROBE_H
 #define NODELINK_TOOLS_COPY_PROBE_H
 
@@ -12,7 +11,7 @@ struct nl_copy_probe_result {
     size_t index;        // index of the agent in `agents`
     const char *reason;  // why the agent could not be asked, or NULL
     bool refused;        // `reason` is a refusal by the cluster or the agent
-    bool succeeded, too_old;
+    bool succeeded;
     json_t *output;              // borrowed; the first line of the task's standard output, or NULL
     const char *errors;          // the task's standard error
     const struct nl_buf *bytes;  // its whole standard output

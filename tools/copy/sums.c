@@ -38,13 +38,3 @@ void nl_copy_add_counts(struct nl_table *table, const json_t *result) {
         }
     }
 }
-
-void nl_copy_complete_counts(json_t *result) {
-    const json_t *files = json_object_get(result, "files"),
-                 *links = json_object_get(result, "links");
-    if (json_is_integer(files) && json_object_get(result, "changed") == NULL) {
-        uint64_t all = (uint64_t)json_integer_value(files) + (uint64_t)json_integer_value(links);
-        json_object_set_new(result, "changed", json_integer((json_int_t)all));
-        json_object_set_new(result, "unchanged", json_integer(0));
-    }
-}

@@ -75,7 +75,7 @@ static size_t build_put_argv(const struct nl_copy *copy, char **argv) {
 
 static size_t build_get_argv(const struct nl_copy *copy, char **argv) {
     size_t n = 0;
-    bool glob = !copy->literal && nl_copy_any_source(copy, nl_tree_path_is_pattern);
+    bool glob = nl_copy_any_source(copy, nl_tree_path_is_pattern);
     if (nl_copy_any_source(copy, nl_tree_path_needs_expansion)) {
         argv[n++] = (char *)(uintptr_t)NL_TREE_FLAG_EXPAND;
     }

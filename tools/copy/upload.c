@@ -95,8 +95,7 @@ static int upload_pass(struct nl_cli *cli, struct files *f, enum nl_tree_pass pa
 }
 
 // Handles one agent's comparison. If an agent cannot answer, all files are uploaded. That agent may
-// be too old to compare files, or may receive the upload later through `nodelink run
-// --retry-failed`.
+// be outdated, or may receive the upload later through `nodelink run --retry-failed`.
 static bool on_answer(void *user, const struct nl_copy_probe_result *result) {
     struct files *f = user;
     const char *answer = json_string_value(json_object_get(result->output, "same"));

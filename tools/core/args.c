@@ -5,6 +5,7 @@
 
 #include "common/base/err.h"
 #include "common/base/spelling.h"
+#include "common/base/text.h"
 #include "common/config/config.h"
 #include "tools/core/hints.h"
 
@@ -124,16 +125,9 @@ bool nl_args_was_typed(const struct nl_operands *operands, const char *name) {
     return false;
 }
 
-bool nl_args_among(const char *name, const char *const *names) {
-    while (*names != NULL && strcmp(name, *names) != 0) {
-        names++;
-    }
-    return *names != NULL;
-}
-
 const char *nl_args_typed_beside(const struct nl_operands *operands, const char *const *names) {
     for (size_t i = 0; i < operands->n_flags; i++) {
-        if (!nl_args_among(operands->flags[i].name, names)) {
+        if (!nl_text_is_listed(operands->flags[i].name, names)) {
             return operands->flags[i].name;
         }
     }

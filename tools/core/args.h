@@ -98,8 +98,6 @@ void nl_operands_close(struct nl_operands *operands);
 // that some flags say nothing to: one that is new is refused until somebody thinks of it.
 const char *nl_args_typed_beside(const struct nl_operands *operands, const char *const *names);
 bool nl_args_was_typed(const struct nl_operands *operands, const char *name);
-// Whether `name` is among `names`.
-bool nl_args_among(const char *name, const char *const *names);
 // The flag with this name; NULL if there is none, or if `args` is NULL.
 const struct nl_arg *nl_args_find(const struct nl_arg *args, const char *name);
 

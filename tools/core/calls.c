@@ -211,7 +211,7 @@ const Nodelink__V1__WhoAmIReply *nl_cli_whoami(const struct nl_cli *cli, const c
 
 bool nl_cli_owns(const struct nl_cli *cli, const Nodelink__V1__TaskSpec *work) {
     const Nodelink__V1__WhoAmIReply *me = nl_cli_whoami(cli, NULL, NULL);
-    // The id tells a user from a removed one with the same name. Older nodes do not report it.
+    // The id tells a user from a removed one with the same name. Not every user has one.
     return me != NULL && strcmp(me->user, work->submitted_by) == 0 &&
            (me->user_id == 0 || me->user_id == work->submitter_id);
 }

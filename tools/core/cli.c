@@ -216,7 +216,9 @@ static const char *advice(const struct nl_cli *cli, const struct nl_client_error
             }
             return "nodelink status shows which nodes are up";
         case NL_RPC_UNIMPLEMENTED:
-            return "the node is too old for this command; upgrade all nodes";
+            return "check that the address is that of a node, and that it runs 0.5.0 or newer "
+                   "(nodelink "
+                   "version)";
         case NL_RPC_RESOURCE_EXHAUSTED:
             return advise_on_limit(error);
         default:

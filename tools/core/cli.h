@@ -186,7 +186,7 @@ void *nl_cli_call_on(const struct nl_cli *cli, struct nl_client *client,
 // Like nl_cli_call_on, but sets *ret_error instead of printing a failure.
 void *nl_cli_try(const struct nl_cli *cli, struct nl_client *client,
                  const struct nl_client_call *call, struct nl_client_error *ret_error);
-// The caller's identity and the cluster's feature version, requested once. Do not free the reply.
+// The caller's identity and permissions, requested once. Do not free the reply.
 const Nodelink__V1__WhoAmIReply *nl_cli_whoami(const struct nl_cli *cli, const char *what,
                                                int *ret_exit);
 // Whether the current user has submitted this task or run. All admin tokens count as one user.

@@ -8,6 +8,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/base/text.h"
 #include "common/proto/names.h"
 #include "tools/core/commands.h"
 #include "tools/core/help.h"
@@ -261,7 +262,7 @@ static void offer_placeholder(struct line *l, const char *placeholder) {
     snprintf(name, sizeof name, "%.*s", (int)strcspn(placeholder, " |[].="), placeholder);
     if (strcmp(name, "AGENTS") == 0) {
         offer_agents(l);
-    } else if (nl_args_among(name, PATHS) || strcmp(name, "DIR") == 0) {
+    } else if (nl_text_is_listed(name, PATHS) || strcmp(name, "DIR") == 0) {
         puts(strcmp(name, "DIR") == 0 ? ":dirs" : ":files");
     } else if (strcmp(name, "TASK") == 0 && is_command_named(l, "task cancel")) {
         offer_listed_names(l, "",
@@ -421,7 +422,7 @@ static bool is_connection_flag(const char *word) {
     static const char *const FLAGS[] = {"--addr", "--cluster", "--token-file", "--insecure", NULL};
     char name[WORD_MAX];
     snprintf(name, sizeof name, "%.*s", (int)strcspn(word, "="), word);
-    return nl_args_among(name, FLAGS);
+    return nl_text_is_listed(name, FLAGS);
 }
 
 // Parses the words before the one being completed. Returns false if nodelink should offer nothing,

@@ -92,11 +92,6 @@ static void print_field_change(const struct nl_cli *cli, const Nodelink__V1__Fie
 void nl_definition_confirm(const struct nl_cli *cli, enum nl_kind kind, const char *name,
                            const Nodelink__V1__EditReport *report, bool dry_run) {
     const char *what = NL_KIND_INFO[kind].name;
-    if (report == NULL) {
-        nl_cli_confirm(cli, "%s %s %s. This node is too old to report what changes.",
-                       dry_run ? "Would save" : "Saved", what, name);
-        return;
-    }
     nl_warnings_show_exclusions(cli, report);
     if (!report->existed) {
         nl_cli_confirm(cli, "%s %s %s.", dry_run ? "Would create" : "Created", what, name);
@@ -136,7 +131,7 @@ void nl_definition_result(const struct nl_cli *cli, enum nl_kind kind, const cha
         nl_definition_confirm(cli, kind, name, report, dry_run);
     }
     bool of_access = kind == NL_KIND_USER || kind == NL_KIND_ROLE || kind == NL_KIND_MAPPING;
-    if (of_access && !dry_run && report != NULL && report->existed && report->n_changes > 0) {
+    if (of_access && !dry_run && report->existed && report->n_changes > 0) {
         warn_of_lost_admin(cli);
     }
 }

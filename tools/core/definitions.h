@@ -18,7 +18,7 @@ ProtobufCMessage *nl_definition_read(const struct nl_cli *cli, enum nl_kind kind
 int nl_definition_show(const struct nl_cli *cli, enum nl_kind kind, const char *name);
 
 // Reports on stderr that the object was created or is unchanged, or lists the changed fields.
-// `report` is NULL if the node is too old to send one. Prints nothing with -o json.
+// Prints nothing with -o json.
 void nl_definition_confirm(const struct nl_cli *cli, enum nl_kind kind, const char *name,
                            const Nodelink__V1__EditReport *report, bool dry_run);
 // Like nl_definition_confirm, but with -o json it prints `value` together with the report. Takes

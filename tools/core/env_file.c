@@ -18,8 +18,7 @@ int nl_env_file_read(const struct nl_cli *cli, const char *path, struct nl_envfi
         return nl_cli_usage(cli, "--env-file %s is larger than 256 KiB", path);
     }
     if (rv != NL_OK) {
-        return nl_cli_usage(cli, "--env-file %s: %s", path,
-                            rv == NL_EINVAL ? "not a text file" : nl_strerror(rv));
+        return nl_cli_usage(cli, "--env-file %s: %s", path, nl_textfile_problem(rv));
     }
     if (text[0] == '\0') {  // the program that writes it may have failed
         char empty[NL_MISTAKE_TEXT_SIZE];

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/base/text.h"
 #include "tools/core/args.h"
 #include "tools/core/warnings.h"
 
@@ -38,7 +39,7 @@ int nl_env_typos_warn(const struct nl_cli *cli, bool has_target) {
         char name[NAME_SIZE], meant[PREFIX_LEN + NAME_SIZE];
         snprintf(name, sizeof name, "%.*s", (int)(len - PREFIX_LEN), *at + PREFIX_LEN);
         const char *nearest = nl_args_nearest(name, OURS);
-        if (nearest == NULL || nl_args_among(name, OURS) || begins_with_one_of(name, OTHERS)) {
+        if (nearest == NULL || nl_text_is_listed(name, OURS) || begins_with_one_of(name, OTHERS)) {
             continue;
         }
         snprintf(meant, sizeof meant, PREFIX "%s", nearest);

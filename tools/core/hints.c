@@ -7,22 +7,10 @@
 #include "common/base/text.h"
 #include "common/config/cron.h"
 #include "common/selector/selector.h"
+#include "common/shell/program.h"
 #include "tools/core/lookup.h"
 
 enum { TEXT_MAX = 256 };
-
-// Whether `word` is in a list that is separated by blanks.
-static bool is_listed(const char *list, const char *word) {
-    size_t len = strlen(word);
-    while (*list != '\0') {
-        size_t n = strcspn(list, " ");
-        if (n == len && strncmp(list, word, len) == 0) {
-            return true;
-        }
-        list += n + (list[n] == ' ');
-    }
-    return false;
-}
 
 // ---- commands ----------------------------------------------------------------
 
@@ -102,8 +90,8 @@ static const struct {
 const char *nl_hint_for_command(int argc, char **argv) {
     for (size_t i = 0; argc > 0 && i < sizeof COMMANDS / sizeof COMMANDS[0]; i++) {
         const char *second = COMMANDS[i].second;
-        if (is_listed(COMMANDS[i].first, argv[0]) &&
-            (second == NULL || (argc > 1 && is_listed(second, argv[1])))) {
+        if (nl_shell_name_in(argv[0], COMMANDS[i].first) &&
+            (second == NULL || (argc > 1 && nl_shell_name_in(argv[1], second)))) {
             return COMMANDS[i].ours;
         }
     }
@@ -183,7 +171,8 @@ const char *nl_hint_for_flag(const struct nl_arg_set *sets, const char *flag) {
     for (size_t i = 0; i < sizeof FLAGS / sizeof FLAGS[0]; i++) {
         for (const struct nl_arg_set *set = sets; set->args != NULL; set++) {
             const struct nl_arg *ours = nl_args_find(set->args, FLAGS[i].needs);
-            if (ours != NULL && ours->type != NL_ARG_REFUSED && is_listed(FLAGS[i].theirs, flag)) {
+            if (ours != NULL && ours->type != NL_ARG_REFUSED &&
+                nl_shell_name_in(flag, FLAGS[i].theirs)) {
                 return FLAGS[i].ours;
             }
         }
@@ -217,8 +206,9 @@ bool nl_hint_for_agent_name(const char *name, char out[NL_HINT_SIZE]) {
 // "list".
 static int check_new_path(const struct nl_cli *cli, const struct nl_operands *operands) {
     const char *name = cli->command->name, *word = operands->items[0];
-    if (!is_listed("FILE [DIR]", cli->command->operands) ||
-        !is_listed("list ls show status verify create restore delete remove rm help", word)) {
+    if (!nl_shell_name_in(cli->command->operands, "FILE [DIR]") ||
+        !nl_shell_name_in(word,
+                          "list ls show status verify create restore delete remove rm help")) {
         return NL_EXIT_OK;
     }
     return nl_cli_usage(cli,
@@ -364,9 +354,9 @@ int nl_hint_check_operands(const struct nl_cli *cli, const struct nl_operands *o
         last = strchr(last, ' ') + 1;
     }
     // The AGENT of a docker command can be a selector.
-    bool several = is_listed("AGENTS [AGENTS]", last) ||
+    bool several = nl_shell_name_in(last, "AGENTS [AGENTS]") ||
                    (strcmp(last, "AGENT") == 0 && nl_command_in_group(command, "docker"));
-    if (place < operands->count && (several || is_listed("AGENT [AGENT]", last))) {
+    if (place < operands->count && (several || nl_shell_name_in(last, "AGENT [AGENT]"))) {
         return check_agent_operands(cli, operands, several, operands->items + place,
                                     operands->count - place);
     }

@@ -3,7 +3,9 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
+
 #include "common/base/spelling.h"
+#include "common/base/text.h"
 
 enum { SYNONYMS_MAX = 4, TOO_FAR = 1000 };
 
@@ -26,7 +28,7 @@ static const char *last_word(const char *name) {
 static bool apply_verb_synonym(char name[NL_SPELLING_MAX], size_t *index) {
     size_t at = (size_t)(last_word(name) - name);
     for (size_t i = 0; at > 0 && i < sizeof SYNONYMS / sizeof SYNONYMS[0]; i++) {
-        if (!nl_args_among(name + at, SYNONYMS[i])) {
+        if (!nl_text_is_listed(name + at, SYNONYMS[i])) {
             continue;
         }
         for (const char *const *verb = SYNONYMS[i]; *verb != NULL; verb++) {
@@ -160,7 +162,7 @@ const char *nl_lookup_suggestion(int argc, char **argv) {
     size_t best_score = TOO_FAR;
     int known = nl_lookup_group(argc, argv, spelling);
     for (const struct nl_command *const *c = NL_COMMANDS; *c != NULL; c++) {
-        bool destructive = nl_args_among(last_word((*c)->name), DESTRUCTIVE);
+        bool destructive = nl_text_is_listed(last_word((*c)->name), DESTRUCTIVE);
         for (size_t i = 0; nl_command_spelling(*c, i, spelling); i++) {
             size_t s = score_spelling(spelling, argc, argv, known);
             // If the best match is a destructive command, suggest neither it nor the second-best
@@ -172,7 +174,7 @@ const char *nl_lookup_suggestion(int argc, char **argv) {
         }
     }
     for (const struct nl_topic *topic = NL_TOPICS; best == NULL && topic->name != NULL; topic++) {
-        if (!nl_args_among(topic->name, DESTRUCTIVE) &&
+        if (!nl_text_is_listed(topic->name, DESTRUCTIVE) &&
             score_spelling(topic->name, argc, argv, known) != TOO_FAR) {
             best = topic->name;
         }

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "tools/core/resolve.h"
 
@@ -30,7 +31,8 @@ static const struct {
 
 static const char *find_equivalent_command(const char *command, enum kind kind) {
     size_t i = 0;
-    while (EQUIVALENTS[i].commands[0] != NULL && !nl_args_among(command, EQUIVALENTS[i].commands)) {
+    while (EQUIVALENTS[i].commands[0] != NULL &&
+           !nl_text_is_listed(command, EQUIVALENTS[i].commands)) {
         i++;
     }
     return EQUIVALENTS[i].instead[kind];

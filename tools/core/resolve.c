@@ -100,7 +100,7 @@ static bool search_tasks(struct search *s) {
     char prefix[NL_ID_SIZE];
     snprintf(prefix, sizeof prefix, "%.*s",
              (int)(id_prefix_len(s->typed) + id_random_part_len(s->typed)), s->typed);
-    request.id_prefix = prefix;  // older nodes ignore it and list every task
+    request.id_prefix = prefix;
     request.brief = true;
     request.limit = PAGE;
     return search_list(s, "ListTasks", &request.base, "tasks");

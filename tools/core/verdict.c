@@ -1,8 +1,10 @@
 #include "tools/core/verdict.h"
 
 #include <signal.h>
+#include <string.h>
 
 #include "common/base/failpoint.h"
+#include "common/proto/feature_version.h"
 #include "tools/core/cli.h"
 #include "tools/core/format.h"
 
@@ -99,6 +101,9 @@ struct nl_verdict nl_verdict_of_submit(const struct nl_client_error *error) {
     if (error->outcome == NL_CLIENT_UNKNOWN) {
         return UNKNOWN;
     }
-    bool agent = error->code == NL_RPC_NOT_FOUND || error->code == NL_RPC_FAILED_PRECONDITION;
+    bool is_about_nodes = strstr(error->text, NL_UPGRADE_INCOMPLETE) != NULL ||
+                          strstr(error->text, NL_NODES_TOO_OLD) != NULL;
+    bool agent = error->code == NL_RPC_NOT_FOUND ||
+                 (error->code == NL_RPC_FAILED_PRECONDITION && !is_about_nodes);
     return (struct nl_verdict){"not_started", agent ? NL_EXIT_AGENT : NL_EXIT_CLUSTER};
 }

@@ -56,6 +56,7 @@ static void add_agent_note(struct nl_table *table, const Nodelink__V1__Agent *ag
     char text[4096];
     snprintf(text, sizeof text, "%s%s", agent->paused[0] != '\0' ? "paused: " : "", agent->paused);
     add_note(text, sizeof text, agent->disconnect_reason);
+    add_note(text, sizeof text, agent->outdated ? "outdated" : "");
     if (agent->facts != NULL) {
         add_note(text, sizeof text, agent->facts->disk_error);
     }

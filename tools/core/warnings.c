@@ -9,11 +9,10 @@
 #include <unistd.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/config/value.h"
 #include "common/json/warnings.h"
-#include "common/proto/definition_version.h"
 #include "common/proto/messages.h"
-#include "common/proto/plan.h"
 #include "common/term/escape.h"
 #include "tools/client/github_token.h"
 #include "tools/core/target.h"
@@ -53,36 +52,6 @@ struct nl_mistakes nl_warnings_begin(const struct nl_cli *cli) {
 bool nl_warnings_node_is_strict(const struct nl_cli *cli) {
     const Nodelink__V1__WhoAmIReply *reply = nl_cli_whoami(cli, NULL, NULL);
     return reply != NULL && reply->strict;
-}
-
-static bool nodes_know_rule(const struct nl_cli *cli, char *name) {
-    uint32_t needed = nl_no_warn_needs(&name, 1).version;
-    const Nodelink__V1__WhoAmIReply *reply = needed > 0 ? nl_cli_whoami(cli, NULL, NULL) : NULL;
-    return reply == NULL || reply->feature_version >= needed;
-}
-
-size_t nl_warnings_sort_for_node(const struct nl_cli *cli) {
-    char **names = (char **)cli->no_warn.items;
-    size_t n = 0;
-    for (size_t i = 0; i < cli->no_warn.count; i++) {
-        char *name = names[i];
-        if (nodes_know_rule(cli, name)) {
-            names[i] = names[n];
-            names[n++] = name;
-        }
-    }
-    return n;
-}
-
-int nl_warnings_check_storable(const struct nl_cli *cli, const Nodelink__V1__ConfigChange *change) {
-    struct nl_needed_feature needed = nl_change_needs(change);
-    const Nodelink__V1__WhoAmIReply *reply =
-        needed.version > 0 ? nl_cli_whoami(cli, NULL, NULL) : NULL;
-    if (reply != NULL && reply->feature_version < needed.version) {
-        return nl_cli_error(cli, "FAILED_PRECONDITION", "upgrade all nodes",
-                            "not all nodes support %s; nothing was changed", needed.what);
-    }
-    return NL_EXIT_OK;
 }
 
 // ---- asking --------------------------------------------------------------------
@@ -282,9 +251,7 @@ void *nl_warnings_send_change(const struct nl_cli *cli, const struct nl_client_c
     size_t n = nl_warnings_list_silenced(cli, names);
     if (type == &nodelink__v1__set_job_request__descriptor) {
         copy.job = *(const Nodelink__V1__SetJobRequest *)(const void *)call->request;
-        // A job with steps cannot store --no-warn, and an older node ignores the request's list.
-        copy.job.strict =
-            cli->strict && (cli->no_warn.count == 0 || !nl_job_has_steps(copy.job.job));
+        copy.job.strict = cli->strict;
         copy.job.no_warn = names;
         copy.job.n_no_warn = n;
     } else if (type == &nodelink__v1__set_group_request__descriptor) {
@@ -320,7 +287,7 @@ static bool changes_nothing(const struct nl_command *command) {
         "can",       "export", "version", "manual",   "ssh-config", "completion",
         NULL};
     const char *space = strrchr(command->name, ' ');
-    return nl_args_among(space != NULL ? space + 1 : command->name, VERBS);
+    return nl_text_is_listed(space != NULL ? space + 1 : command->name, VERBS);
 }
 
 // The warning has no values, because a command or URL can contain a secret.
@@ -399,7 +366,7 @@ int nl_warnings_check_flags(struct nl_cli *cli, const struct nl_operands *operan
             continue;
         }
         if (nl_args_was_typed(operands, "retry-failed") &&
-            nl_args_among(arg->name, NL_REMOVABLE_FLAGS)) {
+            nl_text_is_listed(arg->name, NL_REMOVABLE_FLAGS)) {
             add_empty_retry_flag(arg->name, &found);
             continue;
         }

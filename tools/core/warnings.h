@@ -55,11 +55,6 @@ void nl_warnings_show_exclusions(const struct nl_cli *cli, const Nodelink__V1__E
 void *nl_warnings_send_change(const struct nl_cli *cli, const struct nl_client_call *call,
                               const char *what, int *ret_exit);
 
-// Moves the rules of --no-warn that all nodes know to the start of that list, and returns their
-// number. An older node would refuse the others.
-size_t nl_warnings_sort_for_node(const struct nl_cli *cli);
-// Refuses a change with `no_warn` if an older node would drop that field. Returns an exit code.
-int nl_warnings_check_storable(const struct nl_cli *cli, const Nodelink__V1__ConfigChange *change);
 // Returns whether the node refuses likely mistakes. Returns false if no node answers.
 bool nl_warnings_node_is_strict(const struct nl_cli *cli);
 

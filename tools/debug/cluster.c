@@ -30,10 +30,7 @@ static void add_metrics(struct nl_report *report, struct nl_client *client,
         const Nodelink__V1__GetMetricsReply *reply = (const void *)message;
         nl_report_add(report, name, strdup(reply->text), strlen(reply->text));
     } else {
-        nl_report_miss(report, name, "%s",
-                       error.code == NL_RPC_UNIMPLEMENTED
-                           ? "its version provides metrics only over HTTP"
-                           : error.text);
+        nl_report_miss(report, name, "%s", error.text);
     }
     nl_rpc_message_free(message);
 }

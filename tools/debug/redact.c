@@ -8,6 +8,7 @@
 
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/secret.h"
 
 enum { FILE_MAX = 1 << 20, SECRET_MIN = 6, RUN_MIN = 20 };
 
@@ -15,8 +16,7 @@ enum { FILE_MAX = 1 << 20, SECRET_MIN = 6, RUN_MIN = 20 };
 
 void nl_secrets_close(struct nl_secrets *secrets) {
     for (size_t i = 0; i < secrets->count; i++) {
-        explicit_bzero(secrets->items[i], strlen(secrets->items[i]));
-        free(secrets->items[i]);
+        nl_free_secret(secrets->items[i]);
     }
     free(secrets->items);
     *secrets = (struct nl_secrets){0};

@@ -7,19 +7,6 @@
 #include "common/docker/validate.h"
 #include "common/selector/selector.h"
 
-// Returns advice for a validation error from a node or agent, or NULL. The client has already
-// checked the same rules, so such an error means that the versions differ.
-static const char *advice_for_refusal(const char *refusal) {
-    static const char *const RULES[] = {"binds: ", "ports: ", "labels: ", "an entry of env "};
-    for (size_t i = 0; i < sizeof RULES / sizeof RULES[0]; i++) {
-        if (strncmp(refusal, RULES[i], strlen(RULES[i])) == 0) {
-            return "the node or the agent is too old to support this; check with nodelink agent "
-                   "show and nodelink status, then upgrade it";
-        }
-    }
-    return NULL;
-}
-
 // Parses text with one JSON document per line into an array.
 static json_t *parse_json_lines(const char *text, size_t len) {
     json_t *list = json_array();
@@ -65,7 +52,6 @@ int nl_docker_task(struct nl_cli *cli, const struct nl_operands *operands,
         .spec = NODELINK__V1__TASK_SPEC__INIT,
         .render = !nl_output_is_text(cli) ? NULL : render,
         .objects = !nl_output_is_text(cli) && lists_objects(which) ? parse_json_lines : NULL,
-        .advice = advice_for_refusal,
     };
     const char *agent = operands->items[0], *problem = nl_docker_problem(&operation);
     bool many = nl_selector_is_expression(agent);

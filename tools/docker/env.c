@@ -61,7 +61,7 @@ static int parse_env_text(const struct nl_cli *cli, const char *path, char *text
     unsigned number = 1;
     char *line = strncmp(text, "\xef\xbb\xbf", 3) == 0 ? text + 3 : text;
     if (memchr(text, '\0', len) != NULL) {
-        return nl_cli_usage(cli, "--env-file %s is not valid UTF-8", path);
+        return nl_cli_usage(cli, "--env-file %s is not valid UTF-8; save it as UTF-8", path);
     }
     for (; line != NULL; number++) {
         char *next = strchr(line, '\n');

@@ -75,10 +75,7 @@ static int docker_logs(struct nl_cli *cli, const struct nl_operands *operands,
     if (parse_period(cli, o, &logs.since_ms, &logs.until_ms) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
-    if (logs.tail == 0 && !all) {
-        logs.only_new = true;
-        logs.since_ms = nl_clock_wall_ms();  // goes for an agent that does not know only_new
-    }
+    logs.only_new = logs.tail == 0 && !all;
     logs.timestamps = o->timestamps;
     return nl_docker_task(cli, operands, &o->docker, NL_DOCKER_CASE(LOGS), &logs, NULL);
 }

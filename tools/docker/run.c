@@ -80,9 +80,8 @@ static void set_list(char ***items, size_t *n, const struct nl_arg_list *list) {
     *n = list->count;
 }
 
-// Sets the container's labels. With --restart or a logging flag, adds the label
-// NL_DOCKER_LABEL_NEEDS, which makes an older agent refuse the request instead of ignoring those
-// flags.
+// Sets the container's labels. Nodes and agents of 0.5.0 refuse --restart unless the label
+// NL_DOCKER_LABEL_NEEDS lists it.
 static int set_labels(struct nl_cli *cli, const struct run_options *o,
                       struct nl_docker_run_request *request) {
     const char *bad = "", **texts = calloc(o->labels.count + 1, sizeof *texts);

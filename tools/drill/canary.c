@@ -269,10 +269,9 @@ static void read_evidence(struct nl_canary *c) {
 }
 
 // Returns how long the cluster waited for the result. Both times are from the cluster's clock, so
-// the clocks of the client and the host do not matter. Older nodes do not set reported_ms.
+// the clocks of the client and the host do not matter.
 static uint64_t time_to_result_ms(const Nodelink__V1__Task *task) {
-    uint64_t end_ms = task->reported_ms != 0 ? task->reported_ms : task->finished_ms;
-    return end_ms > task->created_ms ? end_ms - task->created_ms : 0;
+    return task->reported_ms > task->created_ms ? task->reported_ms - task->created_ms : 0;
 }
 
 // Returns whether the task in c->lookup has ended, and reports a bad end.

@@ -97,14 +97,14 @@ static int lose_quorum(struct nl_drill *d, char survivor[NL_LOCAL_NAME]) {
     return rc == NL_EXIT_OK ? nl_drill_start_node(d, survivor) : rc;
 }
 
-// Releases the pending tasks that the recovery put on hold. Older nodes do not support holds.
+// Releases the pending tasks that the recovery put on hold.
 static int release_hold(struct nl_drill *d) {
     Nodelink__V1__ReleaseHoldRequest request = NODELINK__V1__RELEASE_HOLD_REQUEST__INIT;
     const struct nl_client_call call = {
         .method = "ReleaseHold", .request = &request.base, .repeat = NL_CLIENT_IDEMPOTENT};
     ProtobufCMessage *reply = NULL;
     struct nl_client_error error;
-    if (!nl_client_wait(d->client, &call, &reply, &error) && error.code != NL_RPC_UNIMPLEMENTED) {
+    if (!nl_client_wait(d->client, &call, &reply, &error)) {
         nl_cli_fail_call(d->cli, &error, "release the hold");
         return NL_EXIT_FAILED;
     }

@@ -29,31 +29,8 @@ static const struct nl_implied_field RETRIES[] = {
     F("cpus", 0, ONE, "NUMBER", in "bounds.cpu_millis", CPUS, OF_COMMAND) \
     F("processes", 0, ONE, "N", in "bounds.processes", NUMBER, OF_COMMAND) \
     F("attempts", 0, ONE, "N", in "attempts", ATTEMPTS, OF_COMMAND, .implies = RETRIES)
-#define ROLLOUT_FLAGS(F) \
-    F("batch", 0, ONE, "LIST", "batches", COUNTS) \
-    F("batch-by", 0, ONE, "LABEL", "batch_by", VALUE) \
-    F("lock", 0, ONE, "NAME", "lock", VALUE) \
-    F("pause", 0, ONE, "DURATION", "pause_ms", PAUSE) \
-    F("stop-after", 0, ONE, "N or P%", "stop_after", COUNT) \
-    F("parallel", 0, ONE, "N", "parallel", NUMBER) \
-    F("check", 0, ONE, "CMD", "check.cmd", VALUE) \
-    F("check-on", 0, ONE, "AGENT", "check.agent", VALUE, .needs = "check") \
-    F("check-timeout", 0, ONE, "DURATION", "check.timeout_ms", DURATION, .needs = "check") \
-    F("before", 0, ONE, "CMD", "before.cmd", VALUE) \
-    F("after", 0, ONE, "CMD", "after.cmd", VALUE) \
-    F("hooks-on", 0, ONE, "AGENT", "before.agent and after.agent", VALUE, .of_hooks = true) \
-    F("hook-timeout", 0, ONE, "DURATION", "before.timeout_ms and after.timeout_ms", DURATION, \
-      .of_hooks = true) \
-    F("reboot", 0, NONE, NULL, "reboot", TRUE) \
-    F("reboot-if", 0, ONE, "CMD", "reboot_if.cmd", VALUE) \
-    F("reboot-timeout", 0, ONE, "DURATION", "reboot_ms", DURATION) \
-    F("pick", 0, ONE, "N", "pick", PICK) \
-    F("verify", 0, ONE, "CMD", "verify.cmd", VALUE) \
-    F("verify-timeout", 0, ONE, "DURATION", "verify_ms", DURATION) \
-    F("notify-output", 0, NONE, NULL, "notify.output", TRUE, .needs = "notify") \
-    F("notify-no-recovery", 0, NONE, NULL, "notify.no_recovery", TRUE, .needs = "notify") \
-    F("notify-stuck", 0, ONE, "DURATION", "notify.stuck_ms", DURATION, .needs = "notify") \
-    F("notify", 0, MANY, "NAME", "notify.targets", WORDS)
+// The rollout flags have their fields in their own table, so they add only arguments here.
+#define ROLLOUT_FLAGS(F, OF_KIND) F##_OF_ROLLOUT(OF_KIND)
 #define ON_FLAG(F) F("on", 0, ONE, "AGENTS", "selection", VALUE)
 // For the kinds whose creating command takes the selector as an operand, and has no such flag.
 #define OWN_ON_FLAG(F, help) F##_WITH_HELP(help, "on", 0, ONE, "AGENTS", "selection", VALUE)
@@ -68,7 +45,7 @@ static const struct nl_implied_field RETRIES[] = {
     F("step", 0, MANY, "JOB", "steps", WORDS) \
     COMMAND_FLAGS(F, "") \
     F("kill-grace", 0, ONE, "DURATION", "kill_grace_ms", GRACE) \
-    ROLLOUT_FLAGS(F) \
+    ROLLOUT_FLAGS(F, OF_JOB) \
     F("all-hosts", 0, NONE, NULL, "all_hosts", TRUE) \
     F("all-values", 0, NONE, NULL, "all_values", TRUE) \
     F("as-agent-user", 0, NONE, NULL, "as_agent_user", TRUE) \
@@ -108,9 +85,7 @@ static const struct nl_implied_field RETRIES[] = {
     F("param", 'p', MANY, "NAME=VALUE", "spec.parameters", PAIR, .needs = "spec.job") \
     COMMAND_FLAGS(F, "spec.") \
     F("wait-for-agent", 0, ONE, "DURATION", "spec.wait_for_agent_ms", WAIT, OF_COMMAND) \
-    ROLLOUT_FLAGS(F) \
-    F("notify-after", 0, ONE, "N", "notify.after", NUMBER, .needs = "notify") \
-    F("notify-once", 0, NONE, NULL, "notify.once", TRUE, .needs = "notify")
+    ROLLOUT_FLAGS(F, OF_SCHEDULE)
 
 #define AS_ARG_WITH_HELP(help, flag, letter, count, value, ...) \
     {(flag), (letter), NL_EDIT_##count, (value), NULL, (help)},
@@ -118,6 +93,21 @@ static const struct nl_implied_field RETRIES[] = {
 #define AS_FIELD_WITH_HELP(help, ...) AS_FIELD(__VA_ARGS__)
 #define AS_FIELD(flag, letter, count, value, field, ...) \
     {.name = (flag), .path = (field), .form = NL_FORM_##__VA_ARGS__},
+#define AS_ARG_OF_ROLLOUT(OF_KIND) NL_ROLLOUT_FLAGS(OF_KIND)
+#define AS_FIELD_OF_ROLLOUT(OF_KIND)
+
+// Each value stays a text, so that an empty one gets the advice to use --unset.
+#define VALUES_OF_BOOL NL_EDIT_NONE
+#define VALUES_OF_LIST NL_EDIT_MANY
+#define VALUES_OF_STRING NL_EDIT_ONE
+#define VALUES_OF_U64 NL_EDIT_ONE
+#define VALUES_OF_DURATION NL_EDIT_ONE
+#define ROLLOUT_ARG(fallback, more, flag, type, value) \
+    {(flag), 0, VALUES_OF_##type, (value), NULL, NULL},
+#define OF_JOB(member, flag, type, value, run, job, ...) \
+    NL_ROLLOUT_IF(job, ROLLOUT_ARG, flag, type, value)
+#define OF_SCHEDULE(member, flag, type, value, run, job, schedule, ...) \
+    NL_ROLLOUT_IF(schedule, ROLLOUT_ARG, flag, type, value)
 
 #define SECRET_ARG \
     {"secret", 0, NL_ARG_LIST, NL_RUN_OPTION(secrets), "NAME=FILE", NULL, \

@@ -1,10 +1,9 @@
 // `job set` and `schedule add`: edits of an empty definition. The tables in this file only parse
-// and document the flags. commands.c has the field of each flag.
+// and document the flags. commands.c and tools/run/rollout_flags.h have the field of each flag.
 #include <string.h>
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
-#include "common/config/timezone.h"
 #include "common/json/changes.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
@@ -64,11 +63,8 @@ static int build_new(struct nl_edit *edit, json_t *definition, const struct nl_e
     }
     struct nl_run_plan plan = {
         .options = &o->run, .spec = *nl_edit_plan(edit->change).spec, .script = edit->script};
-    rc = nl_run_check_features(edit->cli, &plan);
-    if (rc == NL_EXIT_OK && !nl_args_was_typed(operands, "step")) {
-        rc = nl_run_check_saved_command(edit->cli, &plan);
-    }
-    return rc;
+    return nl_args_was_typed(operands, "step") ? NL_EXIT_OK
+                                               : nl_run_check_saved_command(edit->cli, &plan);
 }
 
 // ---- job set -----------------------------------------------------------------
@@ -106,20 +102,13 @@ static const struct nl_arg SET_ARGS[] = {
     NL_RUN_KILL_GRACE_ARG,
     NL_RUN_ATTEMPTS_ARG,
     NL_RUN_HOST_ARGS,
-    NL_RUN_ROLLOUT_ARGS,
-    NL_RUN_PARALLEL_ARG(NULL, ""),
+    NL_ROLLOUT_FLAGS(NL_ROLLOUT_OF_JOB)  // ends with a comma
     {0},
 };
 
 static int save_job(struct nl_edit *edit, const struct nl_edit_options *o) {
     const Nodelink__V1__JobSet *job = edit->change->job->job;
-    int rc = job->rollout != NULL
-                 ? nl_run_need_version(edit->cli, NULL, nl_job_rules_version(job->rollout),
-                                       "rollout rules in saved jobs", NULL)
-                 : NL_EXIT_OK;
-    if (rc == NL_EXIT_OK) {
-        rc = nl_edit_finish(edit, &o->run.secrets, true);
-    }
+    int rc = nl_edit_finish(edit, &o->run.secrets);
     if (rc != NL_EXIT_OK) {
         return rc;
     }
@@ -217,14 +206,7 @@ static const struct nl_arg ADD_ARGS[] = {
     NL_RUN_HOST_ARGS,
     NL_RUN_WAIT_UNTIL_LOST_ARG,
     NL_RUN_ATTEMPTS_ARG,
-    NL_RUN_ROLLOUT_ARGS,
-    NL_RUN_PARALLEL_ARG(NULL, ""),
-    {"notify-after", 0, NL_ARG_U64, NL_EDIT_OPTION(number), "N", NULL,
-     "With --notify, send a notification only after the schedule has failed this many times in a "
-     "row (default: 1)"},
-    {"notify-once", 0, NL_EDIT_NONE, NULL, NULL,
-     "With --notify, report a failure once, and report no further failures until the schedule has "
-     "succeeded again"},
+    NL_ROLLOUT_FLAGS(NL_ROLLOUT_OF_SCHEDULE)  // ends with a comma
     {"dry-run", 0, NL_ARG_BOOL, NL_RUN_OPTION(dry_run), NULL, NULL,
      "Print the next run times and the rollout plan, but do not save the schedule"},
     {0},
@@ -268,27 +250,6 @@ static int check_schedule_flags(const struct nl_cli *cli, const struct nl_operan
     return NL_EXIT_OK;
 }
 
-// Nodes before feature version 16 apply no defaults, so the plan is stored with them. Such nodes
-// cannot give secrets to the --verify command.
-static int finish_schedule(struct nl_edit *edit, const struct nl_edit_options *o) {
-    Nodelink__V1__Schedule *schedule = edit->change->schedule->schedule;
-    struct nl_plan_copy copy;
-    nl_plan_copy(schedule->plan, &copy);
-    struct nl_run_batches request = {.plan = copy.plan};
-    request.plan.what = schedule->selection;
-    int rc = nl_run_fit_nodes(edit->cli, NULL, &request);
-    if (rc != NL_EXIT_OK) {
-        return rc;
-    }
-    Nodelink__V1__RunPlan *fitted = (void *)nl_message_clone(&request.plan.base);
-    if (fitted == NULL) {
-        return nl_cli_usage(edit->cli, "out of memory");
-    }
-    nl_rpc_message_free(&schedule->plan->base);
-    schedule->plan = fitted;
-    return nl_edit_finish(edit, &o->run.secrets, !request.older_nodes);
-}
-
 static void report_saved_schedule(const struct nl_cli *cli, const Nodelink__V1__Schedule *schedule,
                                   const Nodelink__V1__SetScheduleReply *reply, bool dry_run) {
     if (reply->plan != NULL) {
@@ -310,18 +271,9 @@ static int save_schedule(struct nl_cli *cli, Nodelink__V1__SetScheduleRequest *r
                          bool dry_run) {
     const Nodelink__V1__Schedule *schedule = request->schedule;
     request->dry_run = dry_run;
-    // Use the extended RPC method, which older nodes reject, if the schedule needs it. With the
-    // plain method, such nodes would ignore new fields, invert the sign of a UTC offset, and delete
-    // the schedule's upload.
-    int32_t offset_s = 0;
-    bool extended = request->owner != NULL || nl_plan_version(schedule->plan) > 0 ||
-                    schedule->plan->spec->upload[0] != '\0' ||
-                    schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__SKIP_HOST ||
-                    (nl_timezone_offset(schedule->timezone, &offset_s) == NL_OK && offset_s != 0);
-    const char *method = extended ? "SetExtendedSchedule" : "SetSchedule";
     int rc = NL_EXIT_OK;
     ProtobufCMessage *message =
-        nl_cli_change_idempotent(cli, method, &request->base, "set the schedule", &rc);
+        nl_cli_change_idempotent(cli, "SetSchedule", &request->base, "set the schedule", &rc);
     const Nodelink__V1__SetScheduleReply *reply = (const void *)message;
     json_t *times = json_array();
     for (size_t i = 0; reply != NULL && i < reply->n_next_ms; i++) {
@@ -359,7 +311,7 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
         rc = build_new(&edit, definition, NL_EDIT_SCHEDULE_FLAGS, operands, o);
     }
     if (rc == NL_EXIT_OK) {
-        rc = finish_schedule(&edit, o);
+        rc = nl_edit_finish(&edit, &o->run.secrets);
     }
     if (rc == NL_EXIT_OK) {
         rc = save_schedule(cli, edit.change->schedule, o->run.dry_run);

@@ -8,7 +8,6 @@
 #include "common/base/err.h"
 #include "common/config/value.h"
 #include "common/proto/context_env.h"
-#include "common/proto/definition_version.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/proto/revision.h"
@@ -18,11 +17,7 @@
 
 typedef Nodelink__V1__ConfigChange Change;
 
-enum { EDIT_VERSION = 16, UPLOAD_PATIENCE_MS = 60000 };
-
-int nl_edit_check_version(const struct nl_cli *cli) {
-    return nl_run_need_version(cli, NULL, EDIT_VERSION, "editing single fields", NULL);
-}
+enum { UPLOAD_PATIENCE_MS = 60000 };
 
 json_t *nl_edit_definition(enum nl_kind kind, const ProtobufCMessage *record) {
     json_t *definition = nl_definition(kind, record);
@@ -126,8 +121,7 @@ static const char *secrets_path(enum nl_kind kind) {
     return kind == NL_KIND_JOB ? "secrets" : "spec.secrets";
 }
 
-static int add_secrets(const struct nl_edit *edit, const struct nl_arg_list *given,
-                       bool with_verify) {
+static int add_secrets(const struct nl_edit *edit, const struct nl_arg_list *given) {
     struct nl_cli *cli = edit->cli;
     Change *change = edit->change;
     const char *name =
@@ -152,7 +146,7 @@ static int add_secrets(const struct nl_edit *edit, const struct nl_arg_list *giv
                           "%s=FILE, or drop the others with --unset %s",
                           NL_KIND_INFO[edit->kind].name, name, missing, secrets_path(edit->kind));
     }
-    rc = rc == NL_EXIT_OK ? nl_edit_seal(cli, secrets, with_verify, change) : rc;
+    rc = rc == NL_EXIT_OK ? nl_edit_seal(cli, secrets, true, change) : rc;
     nl_run_secrets_free(secrets);
     return rc;
 }
@@ -205,14 +199,13 @@ static bool is_checked_for_mistakes(enum nl_kind kind) {
 static int store_no_warn(const struct nl_fields *fields) {
     const struct nl_arg_list *given = &fields->cli->no_warn;
     const char *path = fields->kind == NL_KIND_SCHEDULE ? "spec.no_warn" : "no_warn";
-    size_t n_given = nl_warnings_sort_for_node(fields->cli);
-    if (n_given == 0 || !is_checked_for_mistakes(fields->kind) ||
+    if (given->count == 0 || !is_checked_for_mistakes(fields->kind) ||
         nl_field_get(fields, "steps") != NULL) {
         return NL_EXIT_OK;
     }
     json_t *rules = json_array();
     json_array_extend(rules, nl_field_get(fields, path));
-    for (size_t i = 0; i < n_given; i++) {
+    for (size_t i = 0; i < given->count; i++) {
         size_t k = 0;
         while (k < json_array_size(rules) &&
                strcmp(nl_message_text(json_string_value(json_array_get(rules, k))),
@@ -224,12 +217,6 @@ static int store_no_warn(const struct nl_fields *fields) {
         }
     }
     return nl_field_put(fields, path, rules);
-}
-
-static int check_new_fields(const struct nl_cli *cli, const Change *change) {
-    struct nl_needed_feature needed = nl_change_needs(change);
-    return needed.version > 0 ? nl_run_need_version(cli, NULL, needed.version, needed.what, NULL)
-                              : NL_EXIT_OK;
 }
 
 int nl_edit_build(struct nl_edit *edit, json_t *definition, const struct nl_edit_flag *flags,
@@ -321,10 +308,10 @@ done:
     return rc;
 }
 
-int nl_edit_finish(struct nl_edit *edit, const struct nl_arg_list *secrets, bool with_verify) {
+int nl_edit_finish(struct nl_edit *edit, const struct nl_arg_list *secrets) {
     Nodelink__V1__SetJobRequest *request = edit->change->job;
-    int rc = check_new_fields(edit->cli, edit->change);
-    if (rc == NL_EXIT_OK && edit->script.large && request != NULL) {
+    int rc = NL_EXIT_OK;
+    if (edit->script.large && request != NULL) {
         rc = check_large_script(edit, request->job);
     }
     if (rc == NL_EXIT_OK && edit->script.large) {
@@ -333,7 +320,7 @@ int nl_edit_finish(struct nl_edit *edit, const struct nl_arg_list *secrets, bool
     if (rc != NL_EXIT_OK || secrets->count == 0) {
         return rc;
     }
-    rc = add_secrets(edit, secrets, with_verify);
+    rc = add_secrets(edit, secrets);
     // The check now sees the names of the secrets. It repeats no warning.
     return rc == NL_EXIT_OK
                ? nl_warnings_check_definition(edit->cli, &edit->change->base, edit->record)
@@ -358,7 +345,7 @@ static int edit_object(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMes
     int rc = nl_edit_build(&edit, definition, flags, operands,
                            o->if_revision != NULL ? o->if_revision : revision);
     if (rc == NL_EXIT_OK) {
-        rc = nl_edit_finish(&edit, &o->run.secrets, true);
+        rc = nl_edit_finish(&edit, &o->run.secrets);
     }
     if (rc == NL_EXIT_OK) {
         rc = save_and_report(cli, kind, nl_definition_name(kind, record), edit.change,
@@ -380,21 +367,20 @@ static bool looks_like_milliseconds(uint64_t number) {
 static int check_units(struct nl_cli *cli, const struct nl_edit_flag *flags,
                        const struct nl_operands *operands) {
     struct nl_mistakes found = nl_warnings_begin(cli);
-    for (const struct nl_edit_flag *flag = flags; flag->name != NULL; flag++) {
-        for (size_t i = 0; flag->form >= NL_FORM_DURATION && i < operands->n_flags; i++) {
-            uint64_t number = 0;
-            if (strcmp(operands->flags[i].name, flag->name) != 0 ||
-                nl_parse_u64(operands->flags[i].value, &number) != NL_OK ||
-                !looks_like_milliseconds(number)) {
-                continue;
-            }
-            char text[NL_MISTAKE_TEXT_SIZE], fix[NL_MISTAKE_TEXT_SIZE];
-            snprintf(text, sizeof text,
-                     "--%s %" PRIu64 " has no unit, so it means seconds and not milliseconds",
-                     flag->name, number);
-            snprintf(fix, sizeof fix, "write %" PRIu64 "ms or %" PRIu64 "s", number, number);
-            nl_mistakes_add(&found, NL_RULE_MISSING_UNIT, NL_MISTAKE_HARMFUL, "flags", text, fix);
+    for (size_t i = 0; i < operands->n_flags; i++) {
+        const struct nl_edit_flag flag = nl_edit_find_flag(flags, operands->flags[i].name);
+        uint64_t number = 0;
+        if (!nl_edit_takes_duration(&flag) ||
+            nl_parse_u64(operands->flags[i].value, &number) != NL_OK ||
+            !looks_like_milliseconds(number)) {
+            continue;
         }
+        char text[NL_MISTAKE_TEXT_SIZE], fix[NL_MISTAKE_TEXT_SIZE];
+        snprintf(text, sizeof text,
+                 "--%s %" PRIu64 " has no unit, so it means seconds and not milliseconds",
+                 flag.name, number);
+        snprintf(fix, sizeof fix, "write %" PRIu64 "ms or %" PRIu64 "s", number, number);
+        nl_mistakes_add(&found, NL_RULE_MISSING_UNIT, NL_MISTAKE_HARMFUL, "flags", text, fix);
     }
     return nl_warnings_report(cli, &found, NL_WARN_OF_WORK);
 }
@@ -412,9 +398,6 @@ int nl_edit_run(struct nl_cli *cli, enum nl_kind kind, const struct nl_edit_flag
         return nl_cli_usage(cli, "--if-revision: the value is empty");
     }
     int rc = check_units(cli, flags, operands);
-    if (rc == NL_EXIT_OK) {
-        rc = nl_edit_check_version(cli);
-    }
     ProtobufCMessage *reply =
         rc == NL_EXIT_OK ? nl_definition_read(cli, kind, operands->items[0], &record, &rc) : NULL;
     if (reply != NULL) {

@@ -14,7 +14,6 @@ struct nl_edit_options {
     // order typed.
     const char *text;
     struct nl_arg_list list;
-    uint64_t number;
     bool given;
 };
 // The type and offset of a flag that takes one, many or no values.
@@ -46,12 +45,9 @@ int nl_edit_run(struct nl_cli *cli, enum nl_kind kind, const struct nl_edit_flag
 // nl_edit_parse.
 int nl_edit_build(struct nl_edit *edit, json_t *definition, const struct nl_edit_flag *flags,
                   const struct nl_operands *operands, const char *revision);
-// Checks that the nodes support the change, uploads its script if that is large, and adds the
-// secrets. For `with_verify`, see nl_edit_seal.
-int nl_edit_finish(struct nl_edit *edit, const struct nl_arg_list *secrets, bool with_verify);
+// Uploads the change's script if that is large, and adds the secrets.
+int nl_edit_finish(struct nl_edit *edit, const struct nl_arg_list *secrets);
 
-// Checks that the nodes support editing. Older nodes would ignore the revision and --dry-run.
-int nl_edit_check_version(const struct nl_cli *cli);
 // Returns a record's definition without `paused`, which the node preserves itself. The caller frees
 // it. Returns NULL if out of memory.
 json_t *nl_edit_definition(enum nl_kind kind, const ProtobufCMessage *record);

@@ -78,7 +78,7 @@ static int remove_alternatives(const struct nl_fields *fields, json_t *object, c
     static const char *const TIMES[] = {"cron", "every_ms", "at_ms", "when", NULL};
     static const char *const PAUSES[] = {"pause_ms", "ask", NULL};
     static const char *const *const GROUPS[] = {COMMANDS, TIMES, PAUSES};
-    if (nl_args_among(key, COMMANDS)) {
+    if (nl_text_is_listed(key, COMMANDS)) {
         // The command is being replaced, so remove `input`, which belongs to the previous command's
         // uploaded script.
         json_object_del(object, "input");
@@ -90,7 +90,7 @@ static int remove_alternatives(const struct nl_fields *fields, json_t *object, c
         json_object_del(object, "owner_removed");
     }
     for (size_t i = 0; i < sizeof GROUPS / sizeof *GROUPS; i++) {
-        for (size_t k = 0; nl_args_among(key, GROUPS[i]) && GROUPS[i][k] != NULL; k++) {
+        for (size_t k = 0; nl_text_is_listed(key, GROUPS[i]) && GROUPS[i][k] != NULL; k++) {
             char other[256];
             snprintf(other, sizeof other, "%.*s%s", (int)(strlen(path) - strlen(key)), path,
                      GROUPS[i][k]);

@@ -6,12 +6,12 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/config/value.h"
-#include "common/proto/runs.h"
+#include "common/json/plan.h"
 #include "tools/core/env_file.h"
 #include "tools/core/resources.h"
 #include "tools/run/batches.h"
 
-enum { FILE_BYTES_MAX = 32768, PATH_SIZE = 320, RUN_HOSTS_MAX = 50000 };
+enum { FILE_BYTES_MAX = 32768, PATH_SIZE = 320 };
 
 // One occurrence of a flag.
 struct use {
@@ -37,18 +37,6 @@ static json_t *parse_word(const char *text) {
     return text[0] != '\0' ? json_string(text) : NULL;
 }
 
-// A larger count than RUN_HOSTS_MAX has the same effect, and a definition cannot hold it.
-static json_t *parse_count(const char *text) {
-    uint32_t count;
-    if (!nl_run_parse_count(text, strlen(text), &count)) {
-        return NULL;
-    }
-    if ((count & NL_RUN_PERCENT) != 0) {
-        return json_string(text);
-    }
-    return json_integer(count < RUN_HOSTS_MAX ? count : RUN_HOSTS_MAX);
-}
-
 static bool append_comma_separated(json_t *list, char *text, json_t *(*parse)(const char *)) {
     for (const char *word; (word = strsep(&text, ",")) != NULL;) {
         if (json_array_append_new(list, parse(word)) != 0) {
@@ -66,10 +54,10 @@ static int store_value(const struct use *u, json_t *value, bool ok, const char *
     return nl_field_put(u->fields, u->flag->path, value);
 }
 
-static int set_list_field(const struct use *u, json_t *(*parse)(const char *),
-                          const char *expected) {
+static int set_words(const struct use *u) {
     json_t *list = u->first ? json_array() : copy_field_list(u);
-    return store_value(u, list, append_comma_separated(list, u->text, parse), expected);
+    return store_value(u, list, append_comma_separated(list, u->text, parse_word),
+                       "a list such as a,b in UTF-8");
 }
 
 static int set_pairs(const struct use *u, const char *separators) {
@@ -152,11 +140,6 @@ static int set_enum_field(const struct use *u) {
     return nl_field_set(u->fields, u->flag->path, u->text);
 }
 
-static int set_count(const struct use *u) {
-    json_t *count = parse_count(u->text);
-    return store_value(u, count, count != NULL, "a number of hosts such as 1 or 10%");
-}
-
 static int set_cron(const struct use *u) {
     if (strcmp(u->text, "@reboot") != 0) {
         return nl_field_set(u->fields, u->flag->path, u->text);
@@ -186,7 +169,7 @@ static int read_number(const struct use *u, uint64_t *ret) {
                    ? NL_EXIT_OK
                    : report_invalid_value(u, "a duration such as 90s or 10m");
     }
-    bool may_be_zero = !u->fields->is_new || (form != NL_FORM_PICK && form != NL_FORM_ATTEMPTS);
+    bool may_be_zero = !u->fields->is_new || form != NL_FORM_ATTEMPTS;
     bool ok = nl_parse_u64(u->text, ret) == NL_OK && (*ret > 0 || may_be_zero);
     return ok ? NL_EXIT_OK : report_invalid_value(u, "a number such as 1");
 }
@@ -197,8 +180,6 @@ static int set_number(const struct use *u) {
     int rc = read_number(u, &number);
     if (rc == NL_EXIT_OK && form == NL_FORM_WAIT) {
         rc = nl_field_put(u->fields, "no_wait", json_boolean(number == 0));
-    } else if (rc == NL_EXIT_OK && form == NL_FORM_PAUSE && number == 0) {
-        rc = nl_field_unset(u->fields, "ask");
     }
     if (rc != NL_EXIT_OK) {
         return rc;
@@ -230,6 +211,79 @@ static int set_from_file(const struct use *u) {
     return rc;
 }
 
+// ---- rollout flags -----------------------------------------------------------
+
+static int set_rollout_list(const struct use *u, bool of_names,
+                            const struct nl_rollout_value *value) {
+    json_t *list = u->first ? json_array() : copy_field_list(u);
+    for (size_t i = 0; i < value->n; i++) {
+        json_t *item =
+            of_names ? json_string(value->names[i]) : nl_json_plan_count(value->counts[i]);
+        if (json_array_append_new(list, item) != 0) {
+            json_decref(list);
+            return nl_cli_usage(u->fields->cli, "out of memory");
+        }
+    }
+    return nl_field_put(u->fields, u->flag->path, list);
+}
+
+static int set_rollout_field(const struct use *u) {
+    struct nl_rollout_flag flag = *nl_rollout_find(u->flag->name);
+    struct nl_rollout_value value = {};
+    const char *path = u->flag->path;
+    char why[NL_ROLLOUT_WHY_SIZE];
+    flag.refuses_zero = flag.refuses_zero && u->fields->is_new;
+    if (!nl_rollout_convert(&flag, u->text, &value, why)) {
+        return nl_cli_usage(u->fields->cli, "%s", why);
+    }
+    switch (flag.form) {
+        case NL_ROLLOUT_TRUE:
+            return nl_field_put(u->fields, path, json_true());
+        case NL_ROLLOUT_TEXT:
+        case NL_ROLLOUT_COMMAND:
+            return nl_field_set(u->fields, path, u->text);
+        case NL_ROLLOUT_NAMES:
+        case NL_ROLLOUT_COUNTS:
+            return set_rollout_list(u, flag.form == NL_ROLLOUT_NAMES, &value);
+        case NL_ROLLOUT_COUNT:
+            return nl_field_put(u->fields, path, nl_json_plan_count((uint32_t)value.number));
+        default:
+            break;
+    }
+    if (value.ask) {
+        return nl_field_put(u->fields, "ask", json_true());
+    }
+    if (value.number != 0) {
+        return nl_field_put(u->fields, path, json_integer((json_int_t)value.number));
+    }
+    int rc = flag.form == NL_ROLLOUT_PAUSE ? nl_field_unset(u->fields, "ask") : NL_EXIT_OK;
+    return rc == NL_EXIT_OK ? nl_field_unset(u->fields, path) : rc;
+}
+
+// ---- any flag ----------------------------------------------------------------
+
+struct nl_edit_flag nl_edit_find_flag(const struct nl_edit_flag *flags, const char *name) {
+    while (flags->name != NULL && strcmp(flags->name, name) != 0) {
+        flags++;
+    }
+    const struct nl_rollout_flag *rollout = nl_rollout_find(name);
+    if (flags->name != NULL || rollout == nullptr) {
+        return *flags;
+    }
+    return (struct nl_edit_flag){.name = rollout->name,
+                                 .path = rollout->field,
+                                 .form = NL_FORM_ROLLOUT,
+                                 .needs = rollout->needs,
+                                 .of_hooks = rollout->of_hooks};
+}
+
+bool nl_edit_takes_duration(const struct nl_edit_flag *flag) {
+    if (flag->form == NL_FORM_ROLLOUT) {
+        return nl_rollout_find(flag->name)->form >= NL_ROLLOUT_DURATION;
+    }
+    return flag->form >= NL_FORM_DURATION;
+}
+
 static int apply_flag_value(const struct use *u) {
     switch (u->flag->form) {
         case NL_FORM_TRUE:
@@ -237,11 +291,9 @@ static int apply_flag_value(const struct use *u) {
         case NL_FORM_NAME:
             return set_enum_field(u);
         case NL_FORM_WORDS:
-            return set_list_field(u, parse_word, "a list such as a,b in UTF-8");
-        case NL_FORM_COUNTS:
-            return set_list_field(u, parse_count, "batch sizes such as 1,10%,50%");
-        case NL_FORM_COUNT:
-            return set_count(u);
+            return set_words(u);
+        case NL_FORM_ROLLOUT:
+            return set_rollout_field(u);
         case NL_FORM_CRON:
             return set_cron(u);
         case NL_FORM_LABELS:
@@ -257,11 +309,6 @@ static int apply_flag_value(const struct use *u) {
             return set_parameter(u);
         case NL_FORM_FILE:
             return set_from_file(u);
-        case NL_FORM_PAUSE:
-            if (strcmp(u->text, "ask") == 0) {
-                return nl_field_put(u->fields, "ask", json_true());
-            }
-            return set_number(u);
         case NL_FORM_VALUE:
             return nl_field_set(u->fields, u->flag->path, u->text);
         default:
@@ -378,13 +425,11 @@ static int apply_empty_value(const struct nl_fields *fields, const struct nl_edi
 }
 
 // Applies the flag at `index` of the command line if it belongs to this pass.
-static int apply_flag_at(const struct nl_fields *fields, const struct nl_edit_flag *flag,
+static int apply_flag_at(const struct nl_fields *fields, const struct nl_edit_flag *flags,
                          const struct nl_operands *operands, size_t index, enum pass pass) {
     const struct nl_arg_typed *typed = &operands->flags[index];
     const struct nl_operands before = {.flags = operands->flags, .n_flags = index};
-    while (flag->name != NULL && strcmp(flag->name, typed->name) != 0) {
-        flag++;
-    }
+    const struct nl_edit_flag found = nl_edit_find_flag(flags, typed->name), *flag = &found;
     const struct use use = {fields, flag, strdup(typed->value != NULL ? typed->value : "true"),
                             !nl_args_was_typed(&before, typed->name)};
     int rc = NL_EXIT_OK;

@@ -18,13 +18,11 @@ enum nl_flag_form {
     NL_FORM_ENV_FILE,   // a file of values for NL_FORM_ENV
     NL_FORM_PARAMETER,  // NAME[=DEFAULT]
     NL_FORM_CHOICES,    // NAME=VALUE,...
-    NL_FORM_COUNT,      // a number or a percentage of hosts
-    NL_FORM_COUNTS,     // like NL_FORM_WORDS, with values of NL_FORM_COUNT
     NL_FORM_CRON,       // a cron expression, or "@reboot"
     NL_FORM_FILE,       // a path; the field gets the file's contents
+    NL_FORM_ROLLOUT,    // as nl_rollout_convert reads it
     // The remaining forms are numbers. The value 0 removes the field.
     NL_FORM_NUMBER,
-    NL_FORM_PICK,      // a new definition refuses 0, which would mean all hosts
     NL_FORM_ATTEMPTS,  // 1 also removes the field
     NL_FORM_SIZE,
     NL_FORM_CPUS,
@@ -32,7 +30,6 @@ enum nl_flag_form {
     NL_FORM_DURATION,
     NL_FORM_GRACE,  // a duration; 0 is stored as 1 ms
     NL_FORM_WAIT,   // a duration; 0 sets no_wait
-    NL_FORM_PAUSE,  // a duration, or "ask"
 };
 
 // A field that exists only together with another field of the same object.
@@ -50,6 +47,11 @@ struct nl_edit_flag {
     bool of_hooks;    // the last key of `path` is set in both `before` and `after`
     bool of_command;  // it describes the command, so a schedule of a job cannot have it
 };
+
+// Returns the flag with this name from `flags` or from the rollout flags. Its name is NULL if there
+// is none.
+struct nl_edit_flag nl_edit_find_flag(const struct nl_edit_flag *flags, const char *name);
+bool nl_edit_takes_duration(const struct nl_edit_flag *flag);
 
 // Applies --unset, then the other flags in their order, then the command after `--`. Reads a script
 // into `script`, which the caller closes. Prints any error and returns an exit code.

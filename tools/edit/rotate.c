@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/json/changes.h"
 #include "common/proto/plan.h"
 #include "common/proto/revision.h"
@@ -62,16 +63,9 @@ struct rotation {
     size_t n;
 };
 
-static bool contains_string(const char *const *texts, size_t n, const char *text) {
-    while (n > 0 && strcmp(texts[n - 1], text) != 0) {
-        n--;
-    }
-    return n > 0;
-}
-
 static bool has_secret(const Nodelink__V1__TaskSpec *spec, const char *name) {
     return spec != NULL && spec->secrets != NULL &&
-           contains_string((const char *const *)spec->secrets->names, spec->secrets->n_names, name);
+           nl_text_is_among(name, spec->secrets->names, spec->secrets->n_names);
 }
 
 static bool uses_secret(const struct step *step, const char *name) {
@@ -397,7 +391,6 @@ static int run_secret_rotate(struct nl_cli *cli, const struct nl_operands *opera
             "have a secret with the same name");
     }
     int rc = read_secret_values(&r, operands->items[1]);
-    rc = rc == NL_EXIT_OK ? nl_edit_check_version(cli) : rc;
     rc = rc == NL_EXIT_OK ? read_and_select(&r) : rc;
     rc = rc == NL_EXIT_OK ? check_extra_secret_names(&r) : rc;
     for (size_t i = 0; rc == NL_EXIT_OK && i < r.n; i++) {

@@ -10,6 +10,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/secret.h"
 #include "common/base/text.h"
 #include "tools/local/local.h"
 
@@ -274,8 +275,7 @@ int nl_local_write_env(const struct nl_cli *cli, const struct nl_local *local) {
         return nl_cli_usage(cli, "can't read %s/admin-token", local->dir);
     }
     int rc = write_env(cli, local, token);
-    explicit_bzero(token, strlen(token));
-    free(token);
+    nl_free_secret(token);
     return rc;
 }
 

@@ -8,6 +8,7 @@
 
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/secret.h"
 #include "common/base/text.h"
 #include "common/config/value.h"
 #include "common/json/jwt_parts.h"
@@ -138,8 +139,7 @@ static bool read_secret(const char *path, const char *id, struct draft *ret) {
     if (found) {
         memcpy(ret->secret, token + len, sizeof ret->secret);
     }
-    explicit_bzero(token, strlen(token));
-    free(token);
+    nl_free_secret(token);
     return found;
 }
 
@@ -212,12 +212,8 @@ static int exchange_id_token(const struct nl_login *login, struct draft *draft, 
     request.token_sha256 = (ProtobufCBinaryData){sizeof draft->sha256, draft->sha256};
     request.token_name = draft->name;
     ProtobufCMessage *reply = nl_login_call(login->cli, "ExchangeIdToken", &request.base, &error);
-    explicit_bzero(request.id_token, strlen(request.id_token));
-    free(request.id_token);
-    if (request.access_token != NULL) {
-        explicit_bzero(request.access_token, strlen(request.access_token));
-        free(request.access_token);
-    }
+    nl_free_secret(request.id_token);
+    nl_free_secret(request.access_token);
     if (reply != NULL) {
         return save_token_and_report(login, draft, reply);
     }

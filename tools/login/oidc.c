@@ -9,6 +9,7 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/config/value.h"
+#include "common/json/jwt_parts.h"
 #include "common/json/view.h"
 #include "common/term/escape.h"
 #include "tools/client/provider_http.h"
@@ -21,34 +22,6 @@ void nl_oidc_fail(struct nl_oidc *oidc, const char *fmt, ...) {
     va_start(args, fmt);
     nl_text_vformat(oidc->error, NL_OIDC_ERROR_SIZE, fmt, args);
     va_end(args);
-}
-
-// ---- ID tokens -----------------------------------------------------------------
-
-static void replace_all(char *text, char from, char to) {
-    while ((text = strchr(text, from)) != NULL) {
-        *text++ = to;
-    }
-}
-
-// Decodes the token's claims without verifying them. Returns NULL if the token is not a JWT.
-static json_t *decode_jwt_claims(const char *token) {
-    const char *dot = strchr(token, '.');
-    int len = dot != NULL ? (int)strcspn(dot + 1, ".") : 0;
-    char *text = NULL;
-    uint8_t *data = NULL;
-    size_t size = 0;
-    if (len == 0 || asprintf(&text, "%.*s%.*s", len, dot + 1, (4 - len % 4) % 4, "===") < 0) {
-        return NULL;
-    }
-    replace_all(text, '-', '+');
-    replace_all(text, '_', '/');
-    json_t *claims = nl_base64_decode(text, &data, &size) == NL_OK
-                         ? json_loadb((const char *)data, size, JSON_REJECT_DUPLICATES, NULL)
-                         : NULL;
-    free(data);
-    free(text);
-    return claims;
 }
 
 // ---- requests ------------------------------------------------------------------
@@ -98,7 +71,7 @@ bool nl_oidc_request(struct nl_oidc *oidc, const char *url, const char *const *f
 
 char *nl_oidc_id_token(struct nl_oidc *oidc, const json_t *reply, const char *nonce) {
     const char *token = nl_member_text(reply, "id_token");
-    json_t *claims = decode_jwt_claims(token);
+    json_t *claims = nl_jwt_unverified_claims(token);
     const char *problem =
         *token == '\0' ? "sent no ID token; the client must be allowed the scope openid"
         : strlen(token) > ID_TOKEN_MAX

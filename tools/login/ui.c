@@ -49,10 +49,6 @@ static int run_ui(struct nl_cli *cli, const struct nl_operands *operands, const 
     Nodelink__V1__CreateBrowserCodeReply *reply =
         (void *)nl_login_call(cli, "CreateBrowserCode", &request.base, &error);
     if (reply == NULL) {
-        if (error.code == NL_RPC_UNIMPLEMENTED) {
-            snprintf(error.next, sizeof error.next,
-                     "upgrade the nodes, or open the address that 'nodelink status' shows");
-        }
         return nl_cli_fail_call(cli, &error, "open the web UI");
     }
     int rc = open_link(cli, reply, o->print);

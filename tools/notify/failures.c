@@ -62,10 +62,9 @@ static json_t *add_row(struct report *r, const struct row *row) {
     return json_array_get(r->rows, json_array_size(r->rows) - 1);
 }
 
-// Reports the failure of a read, unless the object or the method does not exist.
+// Reports the failure of a read, unless the object no longer exists.
 static int end_read(const struct report *r, struct nl_pages *pages) {
-    bool is_absent = pages->failed && (pages->error.code == NL_RPC_NOT_FOUND ||
-                                       pages->error.code == NL_RPC_UNIMPLEMENTED);
+    bool is_absent = pages->failed && pages->error.code == NL_RPC_NOT_FOUND;
     return is_absent ? NL_EXIT_OK : nl_cli_end_pages(r->cli, pages, "list failures");
 }
 
@@ -119,7 +118,8 @@ static int add_run_rows(struct report *r, const char *id) {
 static int add_failed_runs(struct report *r) {
     const char *id;
     json_t *failed;
-    int rc = nl_runs_each(r->cli, NULL, NULL, remember_run, r);
+    const Nodelink__V1__ListRunsRequest request = NODELINK__V1__LIST_RUNS_REQUEST__INIT;
+    int rc = nl_runs_each(r->cli, request, remember_run, r);
     json_object_foreach(r->runs, id, failed) {
         rc = rc == NL_EXIT_OK && json_is_true(failed) ? add_run_rows(r, id) : rc;
     }
@@ -226,16 +226,9 @@ static void add_failure_record(struct report *r, const Nodelink__V1__Failure *f)
 static void fold_host_names(json_t *row) {
     json_t *hosts = json_object_get(row, "hosts");
     if (json_object_size(hosts) > 1) {
-        const char **ids = calloc(json_object_size(hosts), sizeof *ids);
-        size_t n = 0;
-        for (void *it = json_object_iter(hosts); ids != NULL && it != NULL;
-             it = json_object_iter_next(hosts, it)) {
-            ids[n++] = json_object_iter_key(it);
-        }
-        char *agents = ids != NULL ? nl_run_fold(ids, n) : NULL;
+        char *agents = nl_run_fold_set(hosts);
         json_object_set_new(row, "agents", json_string(agents != NULL ? agents : "?"));
         free(agents);
-        free((void *)ids);
     }
     json_object_del(row, "hosts");
 }
@@ -254,10 +247,11 @@ static int add_failures(struct report *r) {
     request.since_ms = r->since_ms;
     request.limit = PAGE;
     const Nodelink__V1__ListFailuresReply *page = nl_cli_next_page(r->cli, &pages);
-    r->complete_after_ms = r->recorded_after_ms =
-        page != NULL ? page->recorded_after_ms : UINT64_MAX;
-    int rc = page != NULL ? NL_EXIT_OK : end_read(r, &pages);
-    rc = rc == NL_EXIT_OK ? add_unrecorded_failures(r) : rc;
+    if (page == NULL) {
+        return nl_cli_end_pages(r->cli, &pages, "list failures");
+    }
+    r->recorded_after_ms = page->recorded_after_ms;
+    int rc = add_unrecorded_failures(r);
     if (rc != NL_EXIT_OK) {
         nl_rpc_message_free(pages.page);
         return rc;
@@ -293,12 +287,7 @@ static void print_coverage_note(const struct report *r) {
     if (!nl_output_shows_notes(r->cli)) {
         return;
     }
-    if (r->complete_after_ms == UINT64_MAX) {
-        fputs(
-            "nodelink: note: the list may be incomplete, because the node is too old to record "
-            "failures\n",
-            stderr);
-    } else if (r->complete_after_ms != 0 && r->complete_after_ms >= r->since_ms) {
+    if (r->complete_after_ms != 0 && r->complete_after_ms >= r->since_ms) {
         fprintf(stderr,
                 "nodelink: note: the list may be incomplete up to %s, because older records "
                 "expired, exceeded the limit, or predate an upgrade or restore\n",

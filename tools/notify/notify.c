@@ -69,11 +69,7 @@ static int save_target(struct nl_cli *cli, const Nodelink__V1__SetNotifyTargetRe
         nl_rpc_message_free(message);
         return rc;
     }
-    if (reply->report == NULL && !reply->changed) {
-        nl_cli_confirm(cli, "The target %s is unchanged.", name);
-    } else {
-        nl_definition_confirm(cli, NL_KIND_TARGET, name, reply->report, request->dry_run);
-    }
+    nl_definition_confirm(cli, NL_KIND_TARGET, name, reply->report, request->dry_run);
     if (reply->changed && !request->dry_run) {
         nl_cli_confirm(cli, "Next: nodelink notify test %s", name);
     }

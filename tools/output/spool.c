@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/base/err.h"
+#include "common/base/io.h"
 
 enum {
     PIECE = 64 << 10,
@@ -60,21 +61,6 @@ int nl_spool_file(void) {
     return fd;
 }
 
-static int write_at(int fd, const uint8_t *data, size_t len, off_t at) {
-    while (len > 0) {
-        ssize_t n = pwrite(fd, data, len, at);
-        if (n < 0 && errno != EINTR) {
-            return nl_err_from_errno(errno);
-        }
-        if (n > 0) {
-            data += n;
-            len -= (size_t)n;
-            at += n;
-        }
-    }
-    return NL_OK;
-}
-
 // Moves the buffered output to the file.
 static int flush_to_file(struct nl_spool *spool, struct nl_kept *kept) {
     if (spool->fd < 0 && (spool->fd = nl_spool_file()) < 0) {
@@ -93,7 +79,9 @@ static int flush_to_file(struct nl_spool *spool, struct nl_kept *kept) {
     }
     uint32_t place = spool->n_idle > 0 ? spool->idle[--spool->n_idle] : spool->places++;
     kept->pieces[kept->n_pieces++] = (struct nl_kept_piece){place, (uint32_t)kept->last.len};
-    int rv = write_at(spool->fd, kept->last.data, kept->last.len, (off_t)place * PIECE);
+    int rv = nl_pwrite_all(spool->fd, kept->last.data, kept->last.len, (off_t)place * PIECE)
+                 ? NL_OK
+                 : nl_err_from_errno(errno);
     spool->held -= kept->last.len;
     nl_buf_close(&kept->last);
     kept->broken = rv != NL_OK;

@@ -1,43 +1,66 @@
 #include "tools/run/batches.h"
 
+#include <assert.h>
+#include <inttypes.h>
 #include <string.h>
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/config/value.h"
+#include "common/json/plan.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/proto/runs.h"
 
-// Returns true if a flag has set this field of o->rules. An empty string counts as set, because it
-// removes a setting.
-static bool is_field_set_by_flag(const struct nl_run_options *o,
-                                 const struct nl_plan_field *field) {
-    const ProtobufCFieldDescriptor *member = nl_plan_member(field);
-    Nodelink__V1__RunPlan rules = o->rules;
-    size_t n;
-    rules.base.descriptor = &nodelink__v1__run_plan__descriptor;
-    if (member->type != PROTOBUF_C_TYPE_STRING) {
-        return nl_message_has(&rules.base, field->name);
+typedef Nodelink__V1__RunPlan Plan;
+typedef Nodelink__V1__TaskSpec Spec;
+typedef struct nl_rollout_flag Flag;
+
+// clang-format off
+#define AS_FLAG(member, flag, type, value, run, job, schedule, cp, upgrade, help, form, path, ...) \
+    {(flag), NL_RUN_OPTION(member), NL_ARG_##type, NL_ROLLOUT_##form, .field = (path), __VA_ARGS__},
+static const Flag FLAGS[] = {NL_ROLLOUT_FLAGS(AS_FLAG) {0}};
+// clang-format on
+
+const Flag *nl_rollout_find(const char *name) {
+    for (const Flag *flag = FLAGS; flag->name != nullptr; flag++) {
+        if (strcmp(flag->name, name) == 0) {
+            return flag;
+        }
     }
-    char *const *texts = nl_message_values(&rules.base, member, &n);
-    return n > 0 && texts[0] != NULL;
+    return nullptr;
+}
+
+static const void *option_of(const struct nl_run_options *o, const Flag *flag) {
+    return (const char *)o + flag->offset;
+}
+
+// An empty text counts as given, because it removes a setting from a retry.
+static bool is_given(const struct nl_run_options *o, const Flag *flag) {
+    const void *option = option_of(o, flag);
+    switch (flag->type) {
+        case NL_ARG_BOOL:
+            return *(const bool *)option;
+        case NL_ARG_STRING:
+            return *(const char *const *)option != nullptr;
+        case NL_ARG_LIST:
+            return ((const struct nl_arg_list *)option)->count > 0;
+        default:
+            return *(const uint64_t *)option != 0;
+    }
 }
 
 bool nl_run_has_batches(const struct nl_run_options *o) {
-    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
-        if (is_field_set_by_flag(o, f)) {
+    for (const Flag *flag = FLAGS; flag->name != nullptr; flag++) {
+        if (!flag->is_passive && is_given(o, flag)) {
             return true;
         }
     }
-    return o->batch != NULL || o->pause != NULL || o->stop_after != NULL || o->check != NULL ||
-           o->verify != NULL || o->check_ms != 0 || o->notify.count > 0 || o->notify_no_recovery ||
-           o->notify_output || o->pick != NULL || o->before != NULL || o->after != NULL ||
-           o->hooks_on != NULL || o->hook_ms != 0 || o->reboot_if != NULL;
+    return false;
 }
 
-static const Nodelink__V1__RunPlan *get_job_rollout(const struct nl_run_plan *of) {
+static const Plan *get_job_rollout(const struct nl_run_plan *of) {
     return of->job != NULL ? of->job->rollout : NULL;
 }
 
@@ -50,134 +73,270 @@ bool nl_run_is_rollout(const struct nl_run_plan *plan) {
     return has_rules(plan) || plan->options->if_plan != NULL;
 }
 
-// ---- reading -----------------------------------------------------------------
+// ---- from text to value ------------------------------------------------------
 
-bool nl_run_parse_count(const char *text, size_t len, uint32_t *ret) {
-    char digits[16] = "";
-    uint64_t value;
-    bool percent = len > 0 && text[len - 1] == '%';
-    len -= percent;
-    if (len == 0 || len >= sizeof digits) {
-        return false;
+static bool refuse(const Flag *flag, const char *text, const char *expected, char *why) {
+    nl_text_format(why, NL_ROLLOUT_WHY_SIZE, "--%s %.200s: expected %s", flag->name, text,
+                   expected);
+    return false;
+}
+
+static bool check_number(const Flag *flag, uint64_t number, char *why) {
+    if (flag->form != NL_ROLLOUT_NUMBER || number <= flag->max) {
+        return true;
     }
-    memcpy(digits, text, len);
-    if (nl_parse_u64(digits, &value) != NL_OK || value == 0 || value > (percent ? 100 : 1000000)) {
-        return false;
+    nl_text_format(why, NL_ROLLOUT_WHY_SIZE, "--%s must be at most %" PRIu64, flag->name,
+                   flag->max);
+    return false;
+}
+
+static bool add_counts(const Flag *flag, const char *text, struct nl_rollout_value *value,
+                       char *why) {
+    for (const char *at = text;; at++) {
+        size_t len = strcspn(at, ",");
+        if (value->n == NL_PLAN_BATCHES_MAX) {
+            nl_text_format(why, NL_ROLLOUT_WHY_SIZE,
+                           "--%s takes at most %d sizes; the last one repeats, so list fewer",
+                           flag->name, NL_PLAN_BATCHES_MAX);
+            return false;
+        }
+        if (!nl_json_plan_parse_count(at, len, &value->counts[value->n++])) {
+            return refuse(flag, text, "batch sizes such as 1,10%,50%; the last one repeats", why);
+        }
+        at += len;
+        if (*at == '\0') {
+            return true;
+        }
     }
-    *ret = (uint32_t)value | (percent ? NL_RUN_PERCENT : 0);
+}
+
+static bool add_names(const Flag *flag, const char *text, struct nl_rollout_value *value,
+                      char *why) {
+    size_t size = strlen(text) + 1;
+    if (size > sizeof value->text - value->text_len) {
+        return refuse(flag, text, "fewer or shorter names", why);
+    }
+    char *rest = memcpy(value->text + value->text_len, text, size);
+    value->text_len += size;
+    for (char *name; (name = strsep(&rest, ",")) != nullptr;) {
+        if (value->n == NL_ROLLOUT_NAMES_MAX) {
+            return refuse(flag, text, "fewer names", why);
+        }
+        if (name[0] == '\0' || !nl_text_utf8_ok(name, strlen(name))) {
+            return refuse(flag, text, "a list such as a,b in UTF-8", why);
+        }
+        value->names[value->n++] = name;
+    }
     return true;
 }
 
-size_t nl_run_parse_sizes(const char *text, uint32_t ret[NL_RUN_BATCHES_MAX]) {
-    for (size_t n = 0; n < NL_RUN_BATCHES_MAX; n++) {
-        size_t len = strcspn(text, ",");
-        if (!nl_run_parse_count(text, len, &ret[n])) {
-            return 0;
+bool nl_rollout_convert(const Flag *flag, const char *text, struct nl_rollout_value *value,
+                        char why[NL_ROLLOUT_WHY_SIZE]) {
+    uint32_t count = 0;
+    switch (flag->form) {
+        case NL_ROLLOUT_NAMES:
+            return add_names(flag, text, value, why);
+        case NL_ROLLOUT_COUNTS:
+            return add_counts(flag, text, value, why);
+        case NL_ROLLOUT_COUNT:
+            if (!nl_json_plan_parse_count(text, strlen(text), &count)) {
+                return refuse(flag, text, "a number of hosts such as 1 or 10%", why);
+            }
+            value->number = count;
+            return true;
+        case NL_ROLLOUT_NUMBER:
+            if (nl_parse_u64(text, &value->number) != NL_OK ||
+                (value->number == 0 && flag->refuses_zero)) {
+                return refuse(flag, text, "a number such as 1", why);
+            }
+            return check_number(flag, value->number, why);
+        case NL_ROLLOUT_DURATION:
+            return nl_parse_duration_ms(text, &value->number) == NL_OK ||
+                   refuse(flag, text, "a duration such as 90s or 10m", why);
+        case NL_ROLLOUT_PAUSE:
+            value->ask = strcmp(text, "ask") == 0;
+            return value->ask || nl_parse_duration_ms(text, &value->number) == NL_OK ||
+                   refuse(flag, text, "a duration such as 5m, or 'ask'", why);
+        default:
+            return true;
+    }
+}
+
+// ---- from value to plan ------------------------------------------------------
+
+// Returns the plan's field for a path such as "stop_after" or "check.agent".
+static const ProtobufCFieldDescriptor *plan_member(const char *path) {
+    size_t len = strcspn(path, ".");
+    const struct nl_plan_field *f = NL_PLAN_FIELDS;
+    while (f->api_name == nullptr || strlen(f->api_name) != len ||
+           memcmp(f->api_name, path, len) != 0) {
+        assert(f->name != nullptr);
+        f++;
+    }
+    return nl_plan_member(f);
+}
+
+// Returns the storage for a message of the plan. It exists even if the plan does not point to it.
+static ProtobufCMessage *storage_of(struct nl_run_batches *b, const char *name) {
+    for (size_t i = 0; i < NL_PLAN_EXTRAS; i++) {
+        if (strcmp(name, NL_PLAN_EXTRA_NAMES[i]) == 0) {
+            return &b->extras[i].base;
         }
-        if (text[len] == '\0') {
-            return n + 1;
+    }
+    assert(strcmp(name, "notify") == 0);
+    return &b->notify.base;
+}
+
+// Sets a field with a single value. `key` is its name in a definition.
+static void set_field(ProtobufCMessage *message, const char *key, const char *text,
+                      uint64_t number) {
+    const ProtobufCFieldDescriptor *member =
+        nl_message_member(message->descriptor, strcmp(key, "agent") == 0 ? "agent_id" : key);
+    assert(member != nullptr && member->label != PROTOBUF_C_LABEL_REPEATED);
+    void *place = (char *)message + member->offset;
+    switch (member->type) {
+        case PROTOBUF_C_TYPE_STRING:
+            *(char **)place = nl_message_text(text);
+            break;
+        case PROTOBUF_C_TYPE_BOOL:
+            *(protobuf_c_boolean *)place = true;
+            break;
+        case PROTOBUF_C_TYPE_UINT32:
+            assert(number <= UINT32_MAX);
+            *(uint32_t *)place = (uint32_t)number;
+            break;
+        default:
+            assert(member->type == PROTOBUF_C_TYPE_UINT64);
+            *(uint64_t *)place = number;
+            break;
+    }
+}
+
+// An empty command removes the one that a retry inherits.
+static void set_command(struct nl_run_batches *b, const char *name, const char *text) {
+    Spec *spec = (Spec *)storage_of(b, name);
+    // Secrets are encrypted for one command, so drop them if the command changes.
+    spec->secrets = spec->n_argv == 0 && strcmp(spec->cmd, text) == 0 ? spec->secrets : nullptr;
+    spec->cmd = nl_message_text(text);
+    spec->n_argv = 0;
+    *(Spec **)nl_message_field(&b->plan.base, name) = text[0] != '\0' ? spec : nullptr;
+}
+
+static void set_value(struct nl_run_batches *b, const Flag *flag, const char *text,
+                      uint64_t number) {
+    if (flag->of_hooks) {
+        set_field(&b->before.base, flag->field, text, number);
+        set_field(&b->after.base, flag->field, text, number);
+        return;
+    }
+    const char *name = plan_member(flag->field)->name, *dot = strchr(flag->field, '.');
+    if (flag->form == NL_ROLLOUT_COMMAND) {
+        set_command(b, name, text);
+    } else if (dot != nullptr) {
+        set_field(storage_of(b, name), dot + 1, text, number);
+    } else {
+        set_field(&b->plan.base, name, text, number);
+    }
+}
+
+// The targets replace all inherited notification settings, so their row must precede the rows of
+// those settings. A single empty name only removes them.
+static bool set_targets(struct nl_run_batches *b, const Flag *flag, const struct nl_arg_list *names,
+                        char *why) {
+    assert(strcmp(flag->field, "notify.targets") == 0);  // another list needs its own storage
+    bool removes = names->count == 1 && names->items[0][0] == '\0';
+    for (size_t i = 0; !removes && i < names->count; i++) {
+        if (!nl_rollout_convert(flag, names->items[i], &b->targets, why)) {
+            return false;
         }
-        text += len + 1;
     }
-    return 0;
+    nodelink__v1__notify__init(&b->notify);
+    b->notify.targets = b->targets.names;
+    b->notify.n_targets = b->targets.n;
+    b->plan.notify = removes ? nullptr : &b->notify;
+    return true;
 }
 
-static int parse_batch_sizes(const struct nl_cli *cli, const char *text,
-                             struct nl_run_batches *ret) {
-    ret->plan.batches = ret->sizes;
-    ret->plan.n_batches = nl_run_parse_sizes(text, ret->sizes);
-    if (ret->plan.n_batches > 0) {
-        return NL_EXIT_OK;
-    }
-    size_t n = 1;
-    for (const char *at = text; (at = strchr(at, ',')) != NULL; at++) {
-        n++;
-    }
-    if (n > NL_RUN_BATCHES_MAX) {
-        return nl_cli_usage(cli,
-                            "--batch takes at most %d sizes; the last one repeats, so list fewer",
-                            NL_RUN_BATCHES_MAX);
-    }
-    return nl_cli_usage(
-        cli, "--batch %s: expected batch sizes such as 1,10%%,50%%; the last one repeats", text);
+static bool set_sizes(struct nl_run_batches *b, const Flag *flag, const char *text, char *why) {
+    assert(strcmp(flag->field, "batches") == 0);  // another list needs its own storage
+    bool ok = nl_rollout_convert(flag, text, &b->sizes, why);
+    b->plan.batches = b->sizes.counts;
+    b->plan.n_batches = b->sizes.n;
+    return ok;
 }
 
-static int parse_pause(const struct nl_cli *cli, const char *text, Nodelink__V1__RunPlan *plan) {
-    plan->ask = strcmp(text, "ask") == 0;
-    plan->pause_ms = 0;
-    if (plan->ask || nl_parse_duration_ms(text, &plan->pause_ms) == NL_OK) {
-        return NL_EXIT_OK;
+static bool apply_flag(struct nl_run_batches *b, const Flag *flag, const void *option, char *why) {
+    const char *text = flag->type == NL_ARG_STRING ? *(const char *const *)option : "";
+    struct nl_rollout_value value = {};
+    if (flag->form == NL_ROLLOUT_NAMES) {
+        return set_targets(b, flag, option, why);
     }
-    return nl_cli_usage(cli, "--pause %s: expected a duration such as 5m, or 'ask'", text);
+    if (flag->form == NL_ROLLOUT_COUNTS) {
+        return set_sizes(b, flag, text, why);
+    }
+    if (flag->type == NL_ARG_U64 || flag->type == NL_ARG_DURATION) {
+        value.number = *(const uint64_t *)option;  // the argument parser has converted it
+    } else if (!nl_rollout_convert(flag, text, &value, why)) {
+        return false;
+    }
+    if (!check_number(flag, value.number, why)) {
+        return false;
+    }
+    if (flag->form == NL_ROLLOUT_PAUSE) {
+        b->plan.ask = value.ask;
+    }
+    set_value(b, flag, text, value.number);
+    return true;
 }
 
-// Sets the command of a flag such as --check. An empty command removes the one inherited from the
-// run being retried.
-static void set_command(const char *text, Nodelink__V1__TaskSpec *spec,
-                        Nodelink__V1__TaskSpec **field) {
-    if (text != NULL) {
-        // Secrets are encrypted for one command, so drop them if the command changes.
-        spec->secrets = spec->n_argv == 0 && strcmp(spec->cmd, text) == 0 ? spec->secrets : NULL;
-        spec->cmd = nl_message_text(text);
-        spec->n_argv = 0;
-        *field = text[0] != '\0' ? spec : NULL;
+static void inherit_rules(const Plan *inherited, struct nl_run_batches *ret) {
+    static const Plan NONE = NODELINK__V1__RUN_PLAN__INIT;
+    struct nl_plan_copy copy;
+    nl_plan_copy(inherited != nullptr ? inherited : &NONE, &copy);
+    *ret = (struct nl_run_batches){.plan = copy.plan, .notify = NODELINK__V1__NOTIFY__INIT};
+    ret->plan.spec = nullptr;
+    for (size_t i = 0; i < NL_PLAN_EXTRAS; i++) {
+        Spec **field = nl_message_field(&ret->plan.base, NL_PLAN_EXTRA_NAMES[i]);
+        ret->extras[i] = copy.extras[i];
+        *field = *field != nullptr ? &ret->extras[i] : nullptr;
+    }
+    if (ret->plan.notify != nullptr) {
+        ret->notify = *ret->plan.notify;
+        ret->notify.after = 0;  // only a schedule counts failures in a row
+        ret->notify.once = false;
+        ret->plan.notify = ret->notify.n_targets > 0 ? &ret->notify : nullptr;
     }
 }
 
-static int read_check_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
-                            struct nl_run_batches *ret) {
-    const struct nl_run_options *o = of->options;
-    set_command(o->check, &ret->check, &ret->plan.check);
-    if ((o->check_on != NULL || o->check_ms != 0) && ret->plan.check == NULL) {
-        return nl_cli_usage(cli, "--check-on and --check-timeout need --check");
+bool nl_run_apply_flags(const struct nl_run_options *o, const Plan *inherited,
+                        struct nl_run_batches *ret, char why[NL_ROLLOUT_WHY_SIZE]) {
+    inherit_rules(inherited, ret);
+    for (const Flag *flag = FLAGS; flag->name != nullptr; flag++) {
+        if (is_given(o, flag) && !apply_flag(ret, flag, option_of(o, flag), why)) {
+            return false;
+        }
     }
-    ret->check.agent_id = o->check_on != NULL ? nl_message_text(o->check_on) : ret->check.agent_id;
-    ret->check.timeout_ms = o->check_ms != 0 ? o->check_ms : ret->check.timeout_ms;
+    return true;
+}
+
+// ---- the whole request -------------------------------------------------------
+
+static int check_needs(const struct nl_cli *cli, const struct nl_run_options *o, const Plan *plan) {
+    for (const Flag *flag = FLAGS; flag->name != nullptr; flag++) {
+        if (!is_given(o, flag)) {
+            continue;
+        }
+        if (flag->of_hooks && plan->before == nullptr && plan->after == nullptr) {
+            return nl_cli_usage(cli, "--%s needs --before or --after", flag->name);
+        }
+        if (flag->needs != nullptr && !nl_message_has(&plan->base, flag->needs)) {
+            return nl_cli_usage(cli, "--%s is missing; --%s needs it", flag->needs, flag->name);
+        }
+    }
     return NL_EXIT_OK;
 }
 
-static int read_hook_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
-                           struct nl_run_batches *ret) {
-    const struct nl_run_options *o = of->options;
-    Nodelink__V1__TaskSpec *hooks[] = {&ret->before, &ret->after};
-    set_command(o->before, &ret->before, &ret->plan.before);
-    set_command(o->after, &ret->after, &ret->plan.after);
-    set_command(o->reboot_if, &ret->reboot_if, &ret->plan.reboot_if);
-    // Without its condition, the command still reboots the host.
-    ret->plan.reboot = ret->plan.reboot || (o->reboot_if != NULL && o->reboot_if[0] == '\0' &&
-                                            of->retried != NULL && of->retried->plan->reboot);
-    if ((o->hooks_on != NULL || o->hook_ms != 0) && ret->plan.before == NULL &&
-        ret->plan.after == NULL) {
-        return nl_cli_usage(cli, "--hooks-on and --hook-timeout need --before or --after");
-    }
-    for (size_t i = 0; i < sizeof hooks / sizeof(Nodelink__V1__TaskSpec *); i++) {
-        hooks[i]->agent_id =
-            o->hooks_on != NULL ? nl_message_text(o->hooks_on) : hooks[i]->agent_id;
-        hooks[i]->timeout_ms = o->hook_ms != 0 ? o->hook_ms : hooks[i]->timeout_ms;
-    }
-    return NL_EXIT_OK;
-}
-
-static int read_pick(const struct nl_cli *cli, const char *text, Nodelink__V1__RunPlan *plan) {
-    if (text == NULL || (nl_run_parse_count(text, strlen(text), &plan->pick) &&
-                         (plan->pick & NL_RUN_PERCENT) == 0)) {
-        return NL_EXIT_OK;
-    }
-    return nl_cli_usage(cli, "--pick %s: expected a number of hosts such as 1", text);
-}
-
-static void copy_generic_plan_flags(const struct nl_run_options *o, Nodelink__V1__RunPlan *plan) {
-    Nodelink__V1__RunPlan rules = o->rules;
-    rules.base.descriptor = plan->base.descriptor;
-    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
-        if (is_field_set_by_flag(o, f)) {
-            nl_message_copy_field(&plan->base, &rules.base, f->name);
-        }
-    }
-}
-
-int nl_run_check_timeouts(const struct nl_cli *cli, const Nodelink__V1__RunPlan *given,
-                          const Nodelink__V1__RunPlan *plan) {
+int nl_run_check_timeouts(const struct nl_cli *cli, const Plan *given, const Plan *plan) {
     if (given->verify_ms != 0 && plan->verify == NULL) {
         return nl_cli_usage(cli, "--verify-timeout needs --verify");
     }
@@ -190,13 +349,14 @@ int nl_run_check_timeouts(const struct nl_cli *cli, const Nodelink__V1__RunPlan 
 // Rejects flags that need another flag, such as --verify-timeout without --verify. Skips the check
 // if the job may supply the other setting.
 static int check_dependent_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
-                                 const Nodelink__V1__RunPlan *plan) {
+                                 const Plan *plan) {
     const struct nl_run_options *o = of->options;
     bool of_job = nl_message_text(of->spec.job)[0] != '\0';
     if (of_job && (of->job == NULL || get_job_rollout(of) != NULL)) {
         return NL_EXIT_OK;
     }
-    if (nl_run_check_timeouts(cli, &o->rules, plan) != NL_EXIT_OK) {
+    const Plan given = {.verify_ms = o->verify_ms, .reboot_ms = o->reboot_ms};
+    if (nl_run_check_timeouts(cli, &given, plan) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
     if ((o->pause != NULL || (o->check != NULL && plan->check != NULL)) &&
@@ -206,108 +366,41 @@ static int check_dependent_flags(const struct nl_cli *cli, const struct nl_run_p
     return NL_EXIT_OK;
 }
 
-// Sets the limit on concurrent tasks. An explicit --parallel always applies. Its default value does
-// not apply to retries, runs with batches, jobs with their own limit, or detached runs without
-// rollout settings.
+// An explicit --parallel always applies. Its default value does not apply to retries, runs with
+// batches, jobs with their own limit, or detached runs without rollout settings.
 static void set_parallel_limit(const struct nl_run_plan *of, struct nl_run_batches *request) {
-    Nodelink__V1__RunPlan *plan = &request->plan;
-    const Nodelink__V1__RunPlan *rules = get_job_rollout(of);
-    uint64_t parallel = of->options->parallel;
+    Plan *plan = &request->plan;
+    const Plan *rules = get_job_rollout(of);
     bool decided = of->retried != NULL || nl_plan_has_batches(plan) ||
                    (rules != NULL && (nl_plan_has_batches(rules) || rules->parallel != 0));
     if (of->parallel_given || (!decided && (!of->options->detach || has_rules(of)))) {
-        plan->parallel = parallel < UINT32_MAX ? (uint32_t)parallel : UINT32_MAX;
         request->parallel_is_default = !of->parallel_given;
+    } else {
+        plan->parallel = of->inherited != NULL ? of->inherited->parallel : 0;
     }
-}
-
-// Reads the notification targets. An empty name removes the targets inherited from the run being
-// retried.
-static int read_notify_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
-                             struct nl_run_batches *ret) {
-    const struct nl_run_options *o = of->options;
-    const Nodelink__V1__Notify *old = ret->plan.notify;
-    Nodelink__V1__Notify *notify = &ret->notify;
-    nodelink__v1__notify__init(notify);
-    if (o->notify.count == 0 && old != NULL) {
-        *notify = *old;
-    } else if (o->notify.count != 1 || o->notify.items[0][0] != '\0' || of->retried == NULL) {
-        notify->targets = (char **)(uintptr_t)o->notify.items;
-        notify->n_targets = o->notify.count;
-    }
-    notify->after = 0;  // only a schedule counts failures in a row
-    notify->once = false;
-    notify->stuck_ms = o->notify_stuck_ms != 0 ? o->notify_stuck_ms : notify->stuck_ms;
-    notify->no_recovery = notify->no_recovery || o->notify_no_recovery;
-    notify->output = notify->output || o->notify_output;
-    ret->plan.notify = notify->n_targets > 0 ? notify : NULL;
-    return notify->n_targets == 0 &&
-                   (notify->no_recovery || notify->stuck_ms != 0 || notify->output)
-               ? nl_cli_usage(cli, "--notify is missing; the other notification flags need it")
-               : NL_EXIT_OK;
 }
 
 int nl_run_read_batches(const struct nl_cli *cli, const struct nl_run_plan *of,
                         struct nl_run_batches *ret) {
     const struct nl_run_options *o = of->options;
-    Nodelink__V1__RunPlan *plan = &ret->plan;
-    struct nl_plan_copy start;
-    nodelink__v1__run_plan__init(plan);
-    nl_plan_copy(of->inherited != NULL ? of->inherited : plan, &start);
-    *ret = (struct nl_run_batches){.plan = start.plan,
-                                   .check = start.check,
-                                   .verify = start.verify,
-                                   .before = start.before,
-                                   .after = start.after,
-                                   .reboot_if = start.reboot_if};
-    plan->spec = NULL;
-    plan->check = plan->check != NULL ? &ret->check : NULL;
-    plan->verify = plan->verify != NULL ? &ret->verify : NULL;
-    plan->before = plan->before != NULL ? &ret->before : NULL;
-    plan->after = plan->after != NULL ? &ret->after : NULL;
-    plan->reboot_if = plan->reboot_if != NULL ? &ret->reboot_if : NULL;
-    set_command(o->verify, &ret->verify, &plan->verify);
-    plan->verify_ms = o->verify != NULL && plan->verify == NULL ? 0 : plan->verify_ms;
+    Plan *plan = &ret->plan;
+    char why[NL_ROLLOUT_WHY_SIZE];
+    if (!nl_run_apply_flags(o, of->inherited, ret, why)) {
+        return nl_cli_usage(cli, "%s", why);
+    }
+    if (check_needs(cli, o, plan) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
+    }
+    // A retry that removes --verify also loses its time limit.
+    plan->verify_ms = o->verify != NULL && plan->verify == NULL ? o->verify_ms : plan->verify_ms;
     plan->n_verify_sealed = ret->verify.secrets != NULL ? plan->n_verify_sealed : 0;
-    if ((o->batch != NULL && parse_batch_sizes(cli, o->batch, ret) != NL_EXIT_OK) ||
-        (o->pause != NULL && parse_pause(cli, o->pause, plan) != NL_EXIT_OK)) {
-        return NL_EXIT_USAGE;
-    }
-    if (o->stop_after != NULL &&
-        !nl_run_parse_count(o->stop_after, strlen(o->stop_after), &plan->failures_max)) {
-        return nl_cli_usage(cli, "--stop-after %s: expected a number of failures such as 1 or 10%%",
-                            o->stop_after);
-    }
-    if (read_check_flags(cli, of, ret) != NL_EXIT_OK ||
-        read_hook_flags(cli, of, ret) != NL_EXIT_OK ||
-        read_pick(cli, o->pick, plan) != NL_EXIT_OK ||
-        read_notify_flags(cli, of, ret) != NL_EXIT_OK) {
-        return NL_EXIT_USAGE;
-    }
-    copy_generic_plan_flags(o, plan);
+    // Without its condition, the command still reboots the host.
+    plan->reboot = plan->reboot || (o->reboot_if != NULL && o->reboot_if[0] == '\0' &&
+                                    of->retried != NULL && of->retried->plan->reboot);
     set_parallel_limit(of, ret);
     plan->no_wait = of->no_wait;
     plan->wait_paused = plan->wait_paused && !(of->no_wait && o->wait_for_agent != NULL);
     return check_dependent_flags(cli, of, plan);
-}
-
-int nl_run_fit_nodes(const struct nl_cli *cli, struct nl_client *client,
-                     struct nl_run_batches *request) {
-    Nodelink__V1__RunPlan *plan = &request->plan;
-    // Only options introduced in feature version 15 or later need a version check. Requests with
-    // older options use the extended RPC methods, such as CreateExtendedRun, which a node that is
-    // too old rejects.
-    uint32_t needed = nl_plan_version(plan) >= NL_PLAN_VERSION ? nl_plan_version(plan) : 0;
-    uint32_t version = 0;
-    if (needed == 0 && plan->check == NULL && plan->verify == NULL && !plan->reboot) {
-        return NL_EXIT_OK;
-    }
-    int rc = nl_run_need_version(cli, client, needed, "these rollout options", &version);
-    request->older_nodes = version < NL_PLAN_VERSION;
-    if (request->older_nodes) {
-        nl_plan_complete(plan);
-    }
-    return rc;
 }
 
 int nl_run_selector(const struct nl_cli *cli, const struct nl_arg_list *given_labels,

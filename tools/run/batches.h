@@ -6,9 +6,6 @@
 #include "common/base/buf.h"
 #include "tools/run/run.h"
 
-enum { NL_RUN_BATCHES_MAX = 100 };
-// From this feature version on, all nodes check --if-plan and --if-pause.
-enum { NL_RUN_CONSENT_VERSION = 17 };
 // The command of a dry run that has not read its script.
 #define NL_RUN_UNREAD_COMMAND "(not read)"
 
@@ -16,30 +13,30 @@ enum { NL_RUN_CONSENT_VERSION = 17 };
 // struct and into the options that it was read from.
 struct nl_run_batches {
     Nodelink__V1__RunPlan plan;
-    Nodelink__V1__TaskSpec check, verify, before, after, reboot_if;
+    union {
+        Nodelink__V1__TaskSpec extras[NL_PLAN_EXTRAS];
+        struct {
+            Nodelink__V1__TaskSpec check, before, after, verify, reboot_if;
+        };
+    };
     Nodelink__V1__Notify notify;
-    uint32_t sizes[NL_RUN_BATCHES_MAX];
+    struct nl_rollout_value sizes, targets;
     bool parallel_is_default;
-    bool older_nodes;  // see nl_run_fit_nodes
 };
-// Parses the value of --batch. Returns the number of sizes, or 0 if the text is invalid.
-size_t nl_run_parse_sizes(const char *text, uint32_t ret[NL_RUN_BATCHES_MAX]);
+// Sets `ret` to the `inherited` rules, which may be nullptr, and changes them as the flags say. If
+// a value is invalid, returns false and writes a message to `why`.
+[[nodiscard]] bool nl_run_apply_flags(const struct nl_run_options *options,
+                                      const Nodelink__V1__RunPlan *inherited,
+                                      struct nl_run_batches *ret, char why[NL_ROLLOUT_WHY_SIZE]);
 // Reads the rollout settings from the options of `of`. For a retry, unset options are inherited
 // from the earlier run. Prints any error, and returns NL_EXIT_OK or NL_EXIT_USAGE.
 int nl_run_read_batches(const struct nl_cli *cli, const struct nl_run_plan *of,
                         struct nl_run_batches *ret);
-// Parses a number of hosts, such as "7" or "20%". A percentage has the bit NL_RUN_PERCENT.
-bool nl_run_parse_count(const char *text, size_t len, uint32_t *ret);
 // Whether the command line has a rollout setting.
 bool nl_run_has_batches(const struct nl_run_options *options);
 // Returns true if only the cluster can execute the run, because the run or its job has rollout
 // settings, because it is a retry, or because the node must check --if-plan.
 bool nl_run_is_rollout(const struct nl_run_plan *plan);
-// Adapts the request to the nodes' version: rejects options that older nodes would ignore, and
-// fills in the defaults for such nodes. Call it once the request has its command and agents. Prints
-// errors and returns an exit code like nl_cli_call.
-int nl_run_fit_nodes(const struct nl_cli *cli, struct nl_client *client,
-                     struct nl_run_batches *request);
 // Writes to `out` a selector for the agents that match both the selector `given` (NULL means all
 // agents) and the --label flags. Returns an exit code.
 int nl_run_selector(const struct nl_cli *cli, const struct nl_arg_list *given_labels,

@@ -10,7 +10,6 @@
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/proto/runs.h"
-#include "common/selector/selector.h"
 #include "tools/core/interrupt.h"
 #include "tools/core/warnings.h"
 #include "tools/run/mistakes.h"
@@ -18,9 +17,7 @@
 #include "tools/run/runs.h"
 #include "tools/run/secrets.h"
 
-enum { BEGIN_MS_MAX = 10000, LOCK_POLL_MS = 1000, AGENTS_MAX = 50000, PLAN_BYTES_MAX = 2 << 20 };
-// From this feature version on, a node refuses a selector that names a host outside the job.
-enum { CHECKS_NAMES_VERSION = 18 };
+enum { BEGIN_MS_MAX = 10000, LOCK_POLL_MS = 1000 };
 
 struct creation {
     struct nl_run_many *many;
@@ -33,20 +30,15 @@ struct creation {
     struct nl_client_error error;
     char waiter[NL_TASK_ID_SIZE];  // as in CreateRunReply
     char *confirm[NL_RULE_COUNT];
-    bool refused;          // because of a warning, which has been reported
-    const char *fallback;  // why the client must submit the tasks itself, or NULL
-    bool doubt;            // a try whose reply was lost may have created the run
+    bool refused;    // because of a warning, which has been reported
+    bool too_large;  // for one run, so the client must submit the tasks itself
+    bool doubt;      // a try whose reply was lost may have created the run
 };
 
 static bool call_once(struct creation *c) {
     uint64_t patience_ms = c->many->plan->options->patience_ms;
-    // Use CreateExtendedRun, which older nodes reject, if the request needs it. With the plain
-    // method, such nodes would ignore the new fields, and delete an upload while the run still
-    // needs it.
-    bool extended = nl_plan_version(c->request.plan) > 0 ||
-                    (c->spec.input && !nl_run_is_rollout(c->many->plan));
     struct nl_client_call call = {
-        .method = extended ? "CreateExtendedRun" : "CreateRun",
+        .method = "CreateRun",
         .request = &c->request.base,
         .repeat = NL_CLIENT_IDEMPOTENT,
         .timeout_ms = patience_ms < BEGIN_MS_MAX ? patience_ms : BEGIN_MS_MAX,
@@ -103,7 +95,7 @@ static void pause_for_lock(const struct nl_run_many *m, uint64_t ms) {
 // Without this, the runs behind this one would wait until the cluster notices its silence.
 static void leave_lock_queue(struct creation *c) {
     Nodelink__V1__CreateRunRequest request = NODELINK__V1__CREATE_RUN_REQUEST__INIT;
-    const struct nl_client_call call = {.method = "CreateExtendedRun",
+    const struct nl_client_call call = {.method = "CreateRun",
                                         .request = &request.base,
                                         .repeat = NL_CLIENT_IDEMPOTENT,
                                         .timeout_ms = LOCK_POLL_MS};
@@ -187,8 +179,6 @@ static int report_create_failure(struct creation *c) {
         snprintf(error->next, sizeof error->next,
                  "nodelink run show %s shows that run; a different run needs a different key",
                  c->roll->id);
-    } else if (error->code == NL_RPC_UNIMPLEMENTED) {
-        snprintf(error->next, sizeof error->next, "upgrade all nodes, then try again");
     } else if (error->outcome == NL_CLIENT_UNKNOWN) {
         snprintf(error->next, sizeof error->next,
                  "the run may have started and is not cancelled; check with nodelink run show %s",
@@ -236,11 +226,6 @@ static int fill_plan(struct creation *c, char **agents) {
     }
     c->request.run_id = c->roll->id;
     c->request.if_plan = nl_message_text(of->options->if_plan);
-    if (of->options->if_plan != NULL &&
-        nl_run_need_version(c->many->cli, c->many->client, NL_RUN_CONSENT_VERSION, "--if-plan",
-                            NULL) != NL_EXIT_OK) {
-        return NL_EXIT_CLUSTER;
-    }
     if (of->who.labels != NULL && of->who.labels->count > 0) {
         if (nl_run_selector(c->many->cli, of->who.labels, of->who.selection, &c->selector) !=
             NL_EXIT_OK) {
@@ -248,59 +233,23 @@ static int fill_plan(struct creation *c, char **agents) {
         }
         plan->what = (char *)c->selector.data;
     }
-    bool fits = nl_run_fit_nodes(c->many->cli, c->many->client, &c->batches) == NL_EXIT_OK &&
-                (!c->request.wait_for_lock ||
-                 nl_run_need_version(c->many->cli, c->many->client, NL_PLAN_STEPS_VERSION,
-                                     "--wait-for-lock", NULL) == NL_EXIT_OK);
-    return fits ? NL_EXIT_OK : NL_EXIT_CLUSTER;
+    return NL_EXIT_OK;
 }
 
-static const char *find_empty_group(void *user, const char *name) {
-    (void)user;
-    (void)name;
-    return "";
-}
-
-// Returns whether the selector names one of the request's agents, or cannot be parsed.
-static bool names_an_agent(const Nodelink__V1__CreateRunRequest *request) {
-    struct nl_selector *selector = nl_selector_new();
-    struct nl_selector_error error;
-    if (selector == NULL) {
-        return true;
-    }
-    nl_selector_groups(selector, find_empty_group, NULL);
-    bool found = nl_selector_add(selector, request->selector->text, &error) != NL_OK;
-    const char *name = "";
-    while (!found && (name = nl_selector_next_name(selector, name)) != NULL) {
-        found = bsearch(&name, request->plan->agents, request->plan->n_agents, sizeof name,
-                        nl_selector_compare) != NULL;
-    }
-    nl_selector_free(selector);
-    return found;
-}
-
-static bool nodes_check_names(const struct nl_cli *cli) {
-    const Nodelink__V1__WhoAmIReply *reply = nl_cli_whoami(cli, NULL, NULL);
-    return reply != NULL && reply->feature_version >= CHECKS_NAMES_VERSION;
-}
-
-// Plain names and the job's own selector need no narrowing. Their hosts stay a list, in which nodes
-// of every release refuse a host that the job is not for. An older node also gets the list if a
-// selector names a host, because it would silently leave that host out.
-void nl_run_let_node_select(const struct nl_cli *cli, const struct nl_run_plan *of,
-                            Nodelink__V1__CreateRunRequest *request) {
+// Plain names and the job's own selector need no narrowing. Their hosts stay a list, in which the
+// node refuses a host that the job is not for.
+void nl_run_let_node_select(const struct nl_run_plan *of, Nodelink__V1__CreateRunRequest *request) {
     bool is_own = of->who.stored && (of->who.labels == NULL || of->who.labels->count == 0);
     if (of->job != NULL && !is_own && request->selector != NULL &&
-        strpbrk(request->selector->text, "*?@=<>") != NULL &&
-        (!names_an_agent(request) || nodes_check_names(cli))) {
+        strpbrk(request->selector->text, "*?@=<>") != NULL) {
         request->selection = request->selector->text;
         request->plan->n_agents = 0;
     }
 }
 
 bool nl_run_plan_is_too_large(const Nodelink__V1__RunPlan *plan) {
-    return plan->n_agents > AGENTS_MAX ||
-           protobuf_c_message_get_packed_size(&plan->base) > PLAN_BYTES_MAX;
+    return plan->n_agents > NL_PLAN_AGENTS_MAX ||
+           protobuf_c_message_get_packed_size(&plan->base) > NL_PLAN_BYTES_MAX;
 }
 
 static int create_run(struct creation *c) {
@@ -313,10 +262,9 @@ static int create_run(struct creation *c) {
     if (m->cancelled) {  // Ctrl-C while the agents' keys were being fetched
         return NL_EXIT_FAILED;
     }
-    nl_run_let_node_select(m->cli, m->plan, &c->request);
-    bool may_fall_back = optional && c->request.selection[0] == '\0';
-    if (may_fall_back && nl_run_plan_is_too_large(plan)) {
-        c->fallback = "it is too large for one run (at most 50000 agents and 2 MiB)";
+    nl_run_let_node_select(m->plan, &c->request);
+    c->too_large = optional && c->request.selection[0] == '\0' && nl_run_plan_is_too_large(plan);
+    if (c->too_large) {
         return NL_EXIT_OK;
     }
     uint64_t sent_ms = nl_clock_wall_ms();
@@ -335,10 +283,7 @@ static int create_run(struct creation *c) {
     if (c->refused) {
         return NL_EXIT_USAGE;
     }
-    bool too_old =
-        c->error.code == NL_RPC_UNIMPLEMENTED || c->error.code == NL_RPC_FAILED_PRECONDITION;
-    c->fallback = too_old && may_fall_back ? "a node is too old for it" : NULL;
-    int rc = c->fallback != NULL ? NL_EXIT_OK : report_create_failure(c);
+    int rc = report_create_failure(c);
     // FAILED_PRECONDITION, for example from a held lock or a concurrent retry, is not an agent
     // problem, so use the cluster's exit code.
     bool refused = rc == NL_EXIT_AGENT && c->error.code == NL_RPC_FAILED_PRECONDITION;
@@ -348,9 +293,6 @@ static int create_run(struct creation *c) {
 static int copy_plan_settings(struct nl_run_roll *roll, const Nodelink__V1__RunPlan *plan) {
     roll->follow_ups = plan->verify != NULL || plan->reboot || plan->after != NULL ||
                        plan->pick != 0 || plan->n_step_plans > 0 || plan->unfinished > 0;
-    for (uint32_t start = 0; start < plan->n_agents; start = nl_run_part_at(plan, start).end) {
-        roll->has_after = roll->has_after || nl_run_part_at(plan, start).plan->after != NULL;
-    }
     for (uint32_t i = 0; i < plan->n_agents && i < roll->many->n; i++) {
         roll->many->jobs[i].reboots = nl_run_part_at(plan, i).plan->reboot;
     }
@@ -377,7 +319,10 @@ static void print_retry(const Nodelink__V1__Run *retried, const Nodelink__V1__Ru
     free(agents);
 }
 
-static int adopt_plan(const struct creation *c, const Nodelink__V1__RunPlan *plan) {
+static int adopt_plan(const struct creation *c) {
+    // Without `with_plan`, the node runs the request unchanged and does not return it.
+    const Nodelink__V1__RunPlan *plan =
+        c->roll->run->plan != NULL ? c->roll->run->plan : c->request.plan;
     const Nodelink__V1__Run *retried = c->many->plan->retried;
     bool has_other_hosts =
         plan->n_groups > 0 || plan->n_step_plans > 0 || c->request.selection[0] != '\0';
@@ -388,7 +333,7 @@ static int adopt_plan(const struct creation *c, const Nodelink__V1__RunPlan *pla
     const Nodelink__V1__JobSet *job = c->many->plan->job;
     const struct nl_run_options *o = c->many->plan->options;
     bool job_batches = job != NULL && job->rollout != NULL && job->rollout->n_batches > 0;
-    c->roll->default_batch = o->rules.reboot && o->batch == NULL && !job_batches && retried == NULL;
+    c->roll->default_batch = o->reboot && o->batch == NULL && !job_batches && retried == NULL;
     c->roll->client_parallel = c->request.plan->parallel == c->many->parallel && retried == NULL;
     if (retried != NULL && nl_output_is_text(c->many->cli)) {
         print_retry(retried, plan);
@@ -399,23 +344,6 @@ static int adopt_plan(const struct creation *c, const Nodelink__V1__RunPlan *pla
     }
     nl_run_note_unselected(c->many->cli, (const void *)c->roll->reply, plan);
     return copy_plan_settings(c->roll, plan);
-}
-
-// An older node returns no plan. It runs the request unchanged, unless it has selected the hosts.
-static int adopt_node_plan(const struct creation *c) {
-    const Nodelink__V1__RunPlan *made = c->roll->run->plan;
-    if (made != NULL || c->request.selection[0] == '\0') {
-        return adopt_plan(c, made != NULL ? made : c->request.plan);
-    }
-    ProtobufCMessage *message;
-    const Nodelink__V1__Run *run = nl_run_get(c->many->cli, c->roll->id, NULL, &message, NULL);
-    if (run == NULL) {
-        nl_run_roll_report_leaving(c->roll);
-        return NL_EXIT_UNKNOWN;
-    }
-    int rc = adopt_plan(c, run->plan);
-    nl_rpc_message_free(message);
-    return rc;
 }
 
 int nl_run_roll_begin(struct nl_run_many *m, struct nl_run_roll **ret) {
@@ -439,17 +367,16 @@ int nl_run_roll_begin(struct nl_run_many *m, struct nl_run_roll **ret) {
     rc = rc == NL_EXIT_OK ? nl_run_check_key(m->cli, m->plan, (const char *const *)agents, m->n)
                           : rc;
     rc = rc == NL_EXIT_OK ? create_run(&c) : rc;
-    rc = rc == NL_EXIT_OK && roll->run != NULL ? adopt_node_plan(&c) : rc;
+    rc = rc == NL_EXIT_OK && roll->run != NULL ? adopt_plan(&c) : rc;
     nl_buf_close(&c.selector);
     nl_run_sealed_close(&c.sealed);
     free(agents);
-    if (rc == NL_EXIT_OK && c.fallback != NULL) {
+    if (rc == NL_EXIT_OK && c.too_large) {
         if (m->n > m->parallel) {
-            nl_output_note(
-                m->cli,
-                "nodelink: note: the cluster cannot take over this run because %s; if this "
-                "program exits, the remaining agents are not started\n",
-                c.fallback);
+            nl_output_note(m->cli,
+                           "nodelink: note: the cluster cannot take over this run because it is "
+                           "too large for one run (at most 50000 agents and 2 MiB); if this "
+                           "program exits, the remaining agents are not started\n");
         }
         nl_run_roll_free(roll);
         *ret = NULL;

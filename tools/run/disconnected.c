@@ -13,9 +13,8 @@
 
 enum {
     SHORT_MS = 1000,  // an agent that moves to another node reconnects within this time
-    LOOK_MS = 2000,   // delay before checking the agent of a task that has not started
+    LOOK_MS = 2000,   // delay before repeating a failed check of the agent
     LOOK_MS_MAX = 60000,
-    FULL_MS = 3000,  // a shorter wait for the agent's capacity is not reported
     ASK_MS = 5000,
 };
 
@@ -30,15 +29,6 @@ static const char *format_duration(char out[32], uint64_t ms) {
         snprintf(out, 32, "%" PRIu64 " h", s / 3600);
     }
     return out;
-}
-
-static uint64_t disconnected_for_ms(const Nodelink__V1__Agent *agent) {
-    uint64_t now = nl_clock_wall_ms();
-    if (agent->away_ms != 0 || agent->disconnected_ms == 0) {
-        return agent->away_ms;
-    }
-    // An older node does not send away_ms, so compute the duration with this host's clock.
-    return now > agent->disconnected_ms ? now - agent->disconnected_ms : 0;
 }
 
 static void lower_time_limit(uint64_t *ms, uint64_t to_ms) {
@@ -87,7 +77,7 @@ static void report_disconnected(struct nl_run_disconnected *a, const Nodelink__V
         fprintf(stderr, "nodelink: %s has never been connected", a->agent);
     } else {
         fprintf(stderr, "nodelink: %s has been disconnected for %s", a->agent,
-                format_duration(text, disconnected_for_ms(agent)));
+                format_duration(text, agent->away_ms));
     }
     if (left != 0) {
         fprintf(stderr, ", waiting up to %s more\n", format_duration(text, left + 999));
@@ -118,17 +108,6 @@ void nl_run_report_pause(struct nl_client *client, const char *agent) {
 
 static void schedule_agent_check(struct nl_run_disconnected *a, uint64_t ms);
 
-static void check_capacity(struct nl_run_disconnected *a, const Nodelink__V1__Agent *agent) {
-    if (a->full || a->held || agent == NULL || agent->capacity == 0 ||
-        agent->tasks_running < agent->capacity || nl_clock_mono_ms() - a->since_ms < FULL_MS) {
-        return;
-    }
-    a->full = true;
-    if (a->on_full != NULL) {
-        a->on_full(a->user, agent->capacity);
-    }
-}
-
 static void on_agent(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
     struct nl_run_disconnected *a = user;
     const Nodelink__V1__GetAgentReply *reply = (const Nodelink__V1__GetAgentReply *)message;
@@ -138,24 +117,15 @@ static void on_agent(void *user, const struct nl_client_error *error, ProtobufCM
         nl_rpc_message_free(message);
         return;
     }
-    if (!a->node_reports && agent != NULL && agent->paused[0] != '\0' && !a->spec->allow_paused) {
-        if (begin_notice(a)) {
-            print_paused(agent);
-        }
-        nl_run_disconnected_over(a);
-        nl_rpc_message_free(message);
-        return;
-    }
     bool gone =
         agent != NULL && agent->connection != NODELINK__V1__AGENT_CONNECTION__AGENT_CONNECTED;
     bool never = gone && agent->disconnected_ms == 0;
-    if (gone && (never || disconnected_for_ms(agent) >= SHORT_MS)) {
+    if (gone && (never || agent->away_ms >= SHORT_MS)) {
         report_disconnected(a, agent);
         nl_run_disconnected_over(a);
     } else if (gone) {
-        schedule_agent_check(a, SHORT_MS - disconnected_for_ms(agent));
-    } else if (agent == NULL || !a->node_reports) {
-        check_capacity(a, agent);
+        schedule_agent_check(a, SHORT_MS - agent->away_ms);
+    } else if (agent == NULL) {
         schedule_agent_check(a, a->pause_ms);
         a->pause_ms = a->pause_ms * 2 < LOOK_MS_MAX ? a->pause_ms * 2 : LOOK_MS_MAX;
     }
@@ -181,26 +151,12 @@ void nl_run_disconnected_watch(struct nl_run_disconnected *a) {
     a->timer.data = a;
 }
 
-static void check_agent_if_needed(struct nl_run_disconnected *a, const Nodelink__V1__Task *task) {
-    if (!a->open || a->asking) {
-        return;
-    }
-    if (!a->node_reports && !a->polling) {
-        a->polling = true;
-        schedule_agent_check(a,
-                             task->state == NODELINK__V1__TASK_STATE__TASK_PENDING ? 0 : LOOK_MS);
-    } else if (task->wait != NULL && task->wait->kind == NL_WAIT(DISCONNECTED)) {
-        schedule_agent_check(a, 0);
-    }
-}
-
 bool nl_run_disconnected_wait(struct nl_run_disconnected *a, Nodelink__V1__WaitKind kind) {
     a->full = a->full || kind == NL_WAIT(CAPACITY);
     if (a->agent == NULL) {
         return true;  // it is not watching
     }
-    bool polled = kind == NL_WAIT(PAUSED) || kind == NL_WAIT(HOLD);
-    return kind != NL_WAIT(DISCONNECTED) && (a->node_reports || !polled);
+    return kind != NL_WAIT(DISCONNECTED);
 }
 
 static void print_late_result(const Nodelink__V1__TaskResult *late) {
@@ -251,22 +207,14 @@ static void report_orphan(struct nl_run_disconnected *a, const Nodelink__V1__Tas
 
 void nl_run_disconnected_task(struct nl_run_disconnected *a, const Nodelink__V1__Task *task) {
     report_orphan(a, task);
-    bool held = task->held && task->state == NODELINK__V1__TASK_STATE__TASK_PENDING;
-    a->node_reports = task->reports_waits;
-    if (a->node_reports && (task->wait == NULL || task->wait->kind != NL_WAIT(CAPACITY))) {
-        a->full = false;
-    }
-    if (held && !a->held && !a->node_reports && a->agent != NULL && begin_notice(a)) {
-        fprintf(stderr,
-                "nodelink: the task on %s is on hold after a restore or a revert of the nodes; it "
-                "waits until an administrator releases it (see nodelink hold list)\n",
-                a->agent);
-    }
-    a->held = held;
+    Nodelink__V1__WaitKind kind = task->wait != NULL ? task->wait->kind : 0;
+    a->full = a->full && kind == NL_WAIT(CAPACITY);
     if (task->state > NODELINK__V1__TASK_STATE__TASK_DISPATCHED) {
         nl_run_disconnected_over(a);
     }
-    check_agent_if_needed(a, task);
+    if (a->open && !a->asking && kind == NL_WAIT(DISCONNECTED)) {
+        schedule_agent_check(a, 0);
+    }
 }
 
 void nl_run_disconnected_over(struct nl_run_disconnected *a) {

@@ -8,8 +8,7 @@
 #include "tools/client/client.h"
 
 // Prints once on stderr how long the agent has been disconnected and how long the task will wait.
-// The node reports all other waits (nl_follow_events.on_wait). Below feature version 17 it cannot,
-// so this module then polls the agent of a task that is slow to start, for a pause or for capacity.
+// The node reports all other waits (nl_follow_events.on_wait).
 //
 // The caller embeds this struct in its own and sets the first group of fields, which must stay
 // valid until nl_client_free.
@@ -17,23 +16,20 @@ struct nl_run_disconnected {
     struct nl_client *client;
     const char *agent;
     const Nodelink__V1__TaskSpec *spec;
-    void (*before)(void *user);                      // called before printing; or NULL
-    void (*on_full)(void *user, uint32_t capacity);  // called once, when `full` is set; or NULL
+    void (*before)(void *user);  // called before printing; or NULL
     void *user;
     bool quiet;  // print nothing
 
     uv_timer_t timer;
     uint64_t since_ms, pause_ms;
-    bool open, asking, over, held;
-    bool polling;        // the checks for an older cluster have started
-    bool node_reports;   // Task.reports_waits
+    bool open, asking, over;
     bool orphan;         // the task has failed, but its command is still running
     bool late_reported;  // the late result was printed
-    bool full;  // the task has waited for a few seconds because its agent has no free capacity
+    bool full;           // the task waits because its agent has no free capacity
     Nodelink__V1__GetAgentRequest request;
 };
 // Call nl_run_disconnected_watch when the task is accepted. Call nl_run_disconnected_task whenever
-// the task changes; it also reports a task that is on hold, an orphan and a late result.
+// the task changes; it also reports an orphan and a late result.
 void nl_run_disconnected_watch(struct nl_run_disconnected *away);
 void nl_run_disconnected_task(struct nl_run_disconnected *away, const Nodelink__V1__Task *task);
 // Call it from on_wait. Returns whether the caller should print the line.

@@ -15,13 +15,6 @@ enum {
     STALLED_MS = 3000,  // a run that starts hosts more often than this needs no note
 };
 
-void nl_run_held_back_task(const struct nl_cli *cli, const char *agent, uint32_t capacity) {
-    nl_output_notice(
-        cli,
-        "the task waits, because %s is running its maximum of %u task%s; " NL_WAIT_CAPACITY_HINT,
-        agent, capacity, capacity == 1 ? "" : "s");
-}
-
 // ---- many agents ---------------------------------------------------------------
 
 static bool waits_for_capacity(const struct nl_run_job *job) {

@@ -20,8 +20,4 @@ struct nl_run_held_back {
 void nl_run_held_back_watch(struct nl_run_many *m);
 void nl_run_held_back_unwatch(struct nl_run_many *m);
 
-// Reports that the task of a run on one agent waits for the agent's `capacity`, in a cluster that
-// does not report waits.
-void nl_run_held_back_task(const struct nl_cli *cli, const char *agent, uint32_t capacity);
-
 #endif

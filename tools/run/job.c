@@ -167,7 +167,7 @@ static const struct nl_arg RUN_ARGS[] = {
      "Not allowed, because a saved job takes no input"},
     NL_RUN_DRY_RUN_ARG,
     NL_RUN_IF_PLAN_ARG,
-    NL_RUN_ROLLOUT_ARGS,
+    NL_ROLLOUT_FLAGS(NL_ROLLOUT_OF_RUN)  // ends with a comma
     NL_RUN_OUTPUT_ARGS,
     NL_RUN_PATIENCE_ARG,
     {0},

@@ -8,7 +8,6 @@
 #include "common/config/config.h"
 #include "common/config/relative_time.h"
 #include "common/config/timezone.h"
-#include "common/proto/task_features.h"
 #include "tools/core/resources.h"
 #include "tools/core/warnings.h"
 #include "tools/run/run.h"
@@ -240,41 +239,6 @@ int nl_run_set_host(const struct nl_cli *cli, struct nl_run_plan *plan) {
     plan->spec.bounds = &plan->bounds;
     return nl_resources_read(cli, o->memory, o->cpus, &plan->bounds.memory_bytes,
                              &plan->bounds.cpu_millis);
-}
-
-int nl_run_need_version(const struct nl_cli *cli, struct nl_client *client, uint32_t needed,
-                        const char *what, uint32_t *ret) {
-    Nodelink__V1__WhoAmIRequest request = NODELINK__V1__WHO_AM_IREQUEST__INIT;
-    const struct nl_client_call call = {.method = "WhoAmI", .request = &request.base};
-    const char *action = "check the version of the cluster";
-    int rc = NL_EXIT_OK;
-    ProtobufCMessage *own = client != NULL ? nl_cli_call_on(cli, client, &call, action, &rc) : NULL;
-    const Nodelink__V1__WhoAmIReply *reply =
-        client != NULL ? (const void *)own : nl_cli_whoami(cli, action, &rc);
-    if (reply == NULL) {
-        return rc;
-    }
-    uint32_t version = reply->feature_version;
-    nl_rpc_message_free(own);
-    if (ret != NULL) {
-        *ret = version;
-    }
-    if (version >= needed) {
-        return NL_EXIT_OK;
-    }
-    return nl_cli_error(cli, "FAILED_PRECONDITION", "upgrade all nodes, then try again",
-                        "not every node of this cluster supports %s; nothing was run", what);
-}
-
-// Features up to version 14 need no question: nodes without them refuse the SubmitInputTask method.
-int nl_run_check_features(const struct nl_cli *cli, const struct nl_run_plan *plan) {
-    const struct nl_task_feature *newest = nl_task_unsupported_by_nodes(&plan->spec, 14);
-    if (plan->spec.private_output && plan->options->tty) {
-        return nl_cli_usage(cli, "--private cannot be combined with -t");
-    }
-    bool ok = newest == NULL || nl_run_need_version(cli, plan->client, newest->node_version,
-                                                    newest->what, NULL) == NL_EXIT_OK;
-    return ok ? NL_EXIT_OK : NL_EXIT_CLUSTER;
 }
 
 void nl_run_name_flags(char *text) {

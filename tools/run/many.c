@@ -884,6 +884,7 @@ int nl_run_many(struct nl_cli *cli, const struct nl_run_plan *plan) {
         return NL_EXIT_CLUSTER;
     }
     m.parallel = plan->options->parallel > 0 ? plan->options->parallel : PARALLEL;
+    m.parallel = m.parallel < NL_RUN_PARALLEL_LIMIT ? m.parallel : NL_RUN_PARALLEL_LIMIT;
     struct nl_selected found = {0};
     int rc = find_agents(&m, &found);
     if (rc == NL_EXIT_OK && wants_look(&m) && (m.look = nl_run_aggregate_new(&m)) == NULL) {

@@ -219,7 +219,7 @@ int nl_run_report_unused_keep(struct nl_cli *cli) {
 
 static void store_no_warn(const struct nl_cli *cli, Spec *spec) {
     spec->no_warn = (char **)cli->no_warn.items;
-    spec->n_no_warn = nl_warnings_sort_for_node(cli);
+    spec->n_no_warn = cli->no_warn.count;
 }
 
 void nl_run_allow_single_batch(const struct nl_cli *cli, Spec *spec) {
@@ -233,12 +233,6 @@ void nl_run_allow_single_batch(const struct nl_cli *cli, Spec *spec) {
 static bool node_must_allow_exclusions(const struct nl_cli *cli, const struct nl_run_plan *plan) {
     return plan->job != NULL &&
            (nl_warnings_begin(cli).silenced & NL_RULE_BIT(NL_RULE_UNKNOWN_EXCLUSION)) != 0;
-}
-
-static Spec *spec_of_flag(const char *command, Spec *ret) {
-    nodelink__v1__task_spec__init(ret);
-    ret->cmd = nl_message_text(command);
-    return ret->cmd[0] != '\0' ? ret : NULL;
 }
 
 // A flag replaces or removes the setting that the retry would inherit.
@@ -267,38 +261,40 @@ static void add_inherited_rules(const struct nl_run_plan *plan, Nodelink__V1__Ru
     }
 }
 
+// Returns the rules that the command line adds, or NULL if a flag is invalid, which is reported
+// later.
+static const Nodelink__V1__RunPlan *read_rules(const struct nl_run_plan *plan,
+                                               struct nl_run_batches *flags) {
+    Nodelink__V1__RunPlan *rules = &flags->plan;
+    char why[NL_ROLLOUT_WHY_SIZE];
+    if (!nl_run_apply_flags(plan->options, nullptr, flags, why)) {
+        return NULL;
+    }
+    // Any size stands for batches that --batch does not give. A retry inherits its batches, and
+    // without a job, --check and --pause are a usage error unless there are batches.
+    if (rules->n_batches == 0 && (rules->reboot || rules->batch_by[0] != '\0' ||
+                                  plan->retried != NULL || plan->job == NULL)) {
+        flags->sizes.counts[0] = 1;
+        rules->batches = flags->sizes.counts;
+        rules->n_batches = 1;
+    }
+    if (plan->retried != NULL) {
+        add_inherited_rules(plan, rules);
+    }
+    return rules;
+}
+
 void nl_run_find_mistakes(const struct nl_cli *cli, struct nl_run_plan *plan,
                           struct nl_mistakes *ret) {
     const struct nl_run_options *o = plan->options;
-    Spec spec = plan->spec, check, verify, before, after, reboot_if;
-    Nodelink__V1__RunPlan rules = NODELINK__V1__RUN_PLAN__INIT;
-    rules.check = spec_of_flag(o->check, &check);
-    rules.verify = spec_of_flag(o->verify, &verify);
-    rules.before = spec_of_flag(o->before, &before);
-    rules.after = spec_of_flag(o->after, &after);
-    rules.reboot_if = spec_of_flag(o->reboot_if, &reboot_if);
-    // Any size stands for batches that --batch does not give. A retry inherits its batches, and
-    // without a job, --check and --pause are a usage error unless there are batches.
-    uint32_t sizes[NL_RUN_BATCHES_MAX] = {1};
-    size_t n_sizes = o->batch != NULL ? nl_run_parse_sizes(o->batch, sizes) : 0;
-    rules.batches = sizes;
-    rules.n_batches = o->batch != NULL || o->rules.reboot ||
-                      nl_message_text(o->rules.batch_by)[0] != '\0' || plan->retried != NULL ||
-                      plan->job == NULL;
-    rules.n_batches = n_sizes > 0 ? n_sizes : rules.n_batches;
-    rules.ask = o->pause != NULL && strcmp(o->pause, "ask") == 0;
-    rules.pause_ms = o->pause != NULL && !rules.ask;
-    rules.failures_max = o->stop_after != NULL;
-    if (plan->retried != NULL) {
-        add_inherited_rules(plan, &rules);
-    }
-    rules.reboot = o->rules.reboot;
+    Spec spec = plan->spec;
+    struct nl_run_batches flags;
     Nodelink__V1__Secrets secrets = NODELINK__V1__SECRETS__INIT;
     secrets.names = (char **)o->secrets.items;  // the check ignores "=FILE"
     secrets.n_names = o->secrets.count;
     spec.secrets = &secrets;
     *ret = nl_warnings_begin(cli);
-    nl_mistakes_of_work(&spec, &rules, plan->job, ret);
+    nl_mistakes_of_work(&spec, read_rules(plan, &flags), plan->job, ret);
     if (plan->script.large && nl_script_is_for_sh(&plan->script)) {
         spec.cmd = plan->script.text;
         spec.n_argv = 0;
@@ -308,7 +304,7 @@ void nl_run_find_mistakes(const struct nl_cli *cli, struct nl_run_plan *plan,
     check_empty_input(plan, ret);
     check_task_labels(cli, plan, ret);
     plan->input_awaited = examine_standard_input() == INPUT_AWAITED;
-    // Older nodes do not support the field, so it is sent only if the node would refuse the run.
+    // The field is part of the task, so it is sent only if the node would otherwise refuse the run.
     if (cli->no_warn.count > 0 &&
         (nl_warnings_node_is_strict(cli) || node_must_allow_exclusions(cli, plan))) {
         store_no_warn(cli, &plan->spec);
@@ -334,6 +330,5 @@ int nl_run_check_saved_command(struct nl_cli *cli, struct nl_run_plan *plan) {
     struct nl_mistakes found = nl_warnings_begin(cli);
     check_input(cli, plan, &found);
     store_no_warn(cli, &plan->spec);
-    int rc = nl_warnings_report(cli, &found, NL_WARN_OF_SAVE);
-    return rc == NL_EXIT_OK && cli->no_warn.count > 0 ? nl_run_check_features(cli, plan) : rc;
+    return nl_warnings_report(cli, &found, NL_WARN_OF_SAVE);
 }

@@ -539,12 +539,11 @@ static void print_remark(const struct session *s, const Nodelink__V1__Task *task
     if (result != NULL && result->signal != 0) {
         fprintf(stderr, " (signal %d, %s)", result->signal, strsignal(result->signal));
     }
-    // Before feature version 18, only the result names the shutdown.
+    // In a task stored before feature version 18, only the result names the shutdown.
     const char *reason = shut_down && *task->reason == '\0' ? result->reason : task->reason;
     fputs(*reason != '\0' ? ": " : "", stderr);
     nl_print_escaped(stderr, reason, 2);
-    const char *next = s->plan->advice != NULL ? s->plan->advice(task->reason) : NULL;
-    fprintf(stderr, "%s%s\n", next != NULL ? "\nnext: " : "", next != NULL ? next : "");
+    fputc('\n', stderr);
 }
 
 static void print_unknown(const struct session *s, const struct nl_client_error *error) {
@@ -661,10 +660,6 @@ static void submit_failed(struct session *s, const struct nl_client_error *error
     struct nl_verdict verdict = nl_verdict_of_submit(error);
     struct nl_client_error told = *error;
     char what[WHAT_MAX];
-    const char *next = s->plan->advice != NULL ? s->plan->advice(told.text) : NULL;
-    if (next != NULL) {
-        snprintf(told.next, sizeof told.next, "%s", next);
-    }
     nl_run_name_flags(told.text);
     s->over = true;
     s->exit_code = verdict.exit_code;
@@ -696,11 +691,6 @@ static void print_detached(struct session *s, Nodelink__V1__TaskState state) {
     nl_output_print(nl_run_replay_json(object, s->replay));
 }
 
-static void on_agent_full(void *user, uint32_t capacity) {
-    const struct session *s = user;
-    nl_run_held_back_task(s->cli, s->agent, capacity);
-}
-
 // It is the cluster's now.
 static void go_on(struct session *s) {
     struct nl_follow_options options = {
@@ -725,7 +715,6 @@ static void go_on(struct session *s) {
         s->away = (struct nl_run_disconnected){.client = s->client,
                                                .agent = s->agent,
                                                .spec = &s->spec,
-                                               .on_full = on_agent_full,
                                                .user = s,
                                                .quiet = !nl_output_is_text(s->cli)};
         nl_run_disconnected_watch(&s->away);

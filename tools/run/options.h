@@ -1,5 +1,6 @@
-// The flags of the commands that start tasks, each defined once. A command that uses these macros
-// has a struct nl_run_options as the first member of its options.
+// The flags of the commands that start tasks, each defined once. Rollout flags are in
+// rollout_flags.h. A command that uses either has a struct nl_run_options as the first member of
+// its options.
 #ifndef NODELINK_TOOLS_RUN_OPTIONS_H
 #define NODELINK_TOOLS_RUN_OPTIONS_H
 
@@ -8,6 +9,7 @@
 #include <stdint.h>
 
 #include "tools/core/args.h"
+#include "tools/run/rollout_flags.h"
 
 // The default delay before the first retry, and the default limit to which it grows.
 enum { NL_RUN_RETRY_DELAY_MS = 1000, NL_RUN_RETRY_DELAY_MAX_MS = 60000 };
@@ -32,16 +34,9 @@ struct nl_run_options {
     bool all, retry_unknown, overwrite_newer;
     const char *hosts_from, *agent, *retry_failed;
     struct nl_arg_list unset;
-    // Rollout. Durations of 0 mean the default. As with `spec`, a flag whose value goes into the
-    // plan unchanged writes to `rules`, and needs no other code.
-    Nodelink__V1__RunPlan rules;
-    const char *batch, *pause, *stop_after, *check, *check_on, *verify;
-    const char *before, *after, *hooks_on, *reboot_if, *pick;
-    uint64_t parallel, check_ms, hook_ms, lock_wait_ms;
-    // Notifications.
-    struct nl_arg_list notify;
-    uint64_t notify_stuck_ms;
-    bool notify_no_recovery, notify_output;
+    // Rollout.
+    NL_ROLLOUT_FLAGS(NL_ROLLOUT_MEMBER)
+    uint64_t lock_wait_ms;
     // Output of many agents.
     bool no_prefix, quiet, gather, diff;
     const char *output_dir;
@@ -113,9 +108,6 @@ struct nl_run_options {
     {"patience", 0, NL_ARG_DURATION, NL_RUN_OPTION(patience_ms), "DURATION", "30s", \
      "If the cluster does not answer for this long, stop waiting for the result and exit with " \
      "127"}
-#define NL_RUN_PARALLEL_ARG(fallback, default_help) \
-    {"parallel", 0, NL_ARG_U64, NL_RUN_OPTION(parallel), "N", (fallback), \
-     "Maximum number of agents to work on at the same time" default_help}
 #define NL_RUN_DRY_RUN_ARG \
     {"dry-run", 0, NL_ARG_BOOL, NL_RUN_OPTION(dry_run), NULL, NULL, \
      "Run nothing. Print the selected agents on standard output, and the plan (rules and " \
@@ -148,9 +140,7 @@ struct nl_run_options {
      "cluster accepts the request"}, \
     {"wait-for-lock", 0, NL_ARG_DURATION, NL_RUN_OPTION(lock_wait_ms), "DURATION", NULL, \
      "If another run holds the lock (see --lock), wait up to this long for the lock instead of " \
-     "failing at once"}, \
-    NL_RUN_PARALLEL_ARG("50", ". The default does not apply to a run with batches, or to most " \
-                              "runs with --detach")
+     "failing at once"}
 
 #define NL_RUN_TERMINAL_ARGS \
     {"escape", 0, NL_ARG_TEXT, NL_RUN_OPTION(escape), "CHARACTER", "~", \
@@ -175,74 +165,6 @@ struct nl_run_options {
     {"output-dir", 0, NL_ARG_STRING, NL_RUN_OPTION(output_dir), "DIR", NULL, \
      "At the end, write each agent's stdout to the file DIR/AGENT, and any stderr to " \
      "DIR/AGENT@stderr"}
-
-#define NL_RUN_ROLLOUT_ARGS \
-    {"pick", 0, NL_ARG_STRING, NL_RUN_OPTION(pick), "N", NULL, \
-     "Run on any N of the selected hosts, preferring hosts that are connected, not paused and " \
-     "below their task limit (capacity)"}, \
-    {"batch", 0, NL_ARG_STRING, NL_RUN_OPTION(batch), "LIST", NULL, \
-     "Batch sizes, as numbers or percentages of the hosts, such as 1,10%,50%; the last size " \
-     "repeats"}, \
-    {"batch-by", 0, NL_ARG_STRING, NL_RUN_OPTION(rules.batch_by), "LABEL", NULL, \
-     "Sort the hosts by the value of this label, and put only hosts with the same value into one " \
-     "batch"}, \
-    {"lock", 0, NL_ARG_STRING, NL_RUN_OPTION(rules.lock), "NAME", NULL, \
-     "Hold the lock with this name during the run. If another run holds the lock, the cluster " \
-     "refuses the new run"}, \
-    {"pause", 0, NL_ARG_STRING, NL_RUN_OPTION(pause), "DURATION", NULL, \
-     "Wait this long between batches and between a job's steps. The value 'ask' waits until you " \
-     "run 'nodelink run resume RUN'. Needs batches, for example from --batch"}, \
-    {"stop-after", 0, NL_ARG_STRING, NL_RUN_OPTION(stop_after), "N or P%", NULL, \
-     "After this many hosts have failed, do not start on any further host (default: 1 with " \
-     "--verify, --reboot, --before or --after, otherwise never stop)"}, \
-    {"check", 0, NL_ARG_STRING, NL_RUN_OPTION(check), "CMD", NL_ARG_OPTIONAL, \
-     "Run this check on one agent (--check-on) between batches and between a job's steps. If the " \
-     "check fails, the rollout stops. Needs batches, for example from --batch"}, \
-    {"check-on", 0, NL_ARG_STRING, NL_RUN_OPTION(check_on), "AGENT", NL_ARG_OPTIONAL, \
-     "Agent that runs --check (default: the first available agent of the run)"}, \
-    {"check-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(check_ms), "DURATION", NULL, \
-     "Time limit for --check (default: 10m)"}, \
-    {"before", 0, NL_ARG_STRING, NL_RUN_OPTION(before), "CMD", NULL, \
-     "Run this command once before each batch, on the --hooks-on agent. $NODELINK_BATCH_HOSTS " \
-     "lists the hosts of the batch"}, \
-    {"after", 0, NL_ARG_STRING, NL_RUN_OPTION(after), "CMD", NULL, \
-     "Run this command once after each batch, on the --hooks-on agent. $NODELINK_BATCH_HOSTS " \
-     "lists the hosts of the batch that did not fail. If all of them failed, this command does " \
-     "not run"}, \
-    {"hooks-on", 0, NL_ARG_STRING, NL_RUN_OPTION(hooks_on), "AGENT", NULL, \
-     "Agent that runs --before and --after; required with either flag"}, \
-    {"hook-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(hook_ms), "DURATION", NULL, \
-     "Time limit for --before and --after (default: 10m)"}, \
-    {"verify", 0, NL_ARG_STRING, NL_RUN_OPTION(verify), "CMD", NL_ARG_OPTIONAL, \
-     "Health check that runs on each host after the main command. A failing check is repeated " \
-     "until it succeeds, for at most --verify-timeout"}, \
-    {"verify-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(rules.verify_ms), "DURATION", NULL, \
-     "Time limit for all tries of --verify on one host. If no try succeeds, the host counts as " \
-     "failed (default: 5m)"}, \
-    {"reboot", 0, NL_ARG_BOOL, NL_RUN_OPTION(rules.reboot), NULL, NULL, \
-     "Expect the command to reboot the host, and wait until the host's agent reconnects. With " \
-     "this flag, the default batch size is 1"}, \
-    {"reboot-if", 0, NL_ARG_STRING, NL_RUN_OPTION(reboot_if), "CMD", NULL, \
-     "Like --reboot, but first run this test command on each host, and skip the host if the test " \
-     "exits with 1"}, \
-    {"reboot-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(rules.reboot_ms), "DURATION", NULL, \
-     "Count a host as failed if it has not rebooted and reconnected after this long (default: " \
-     "10m)"}, \
-    {"notify", 0, NL_ARG_LIST, NL_RUN_OPTION(notify), "NAME", NULL, \
-     "Report failures and recoveries to this notification target (see 'nodelink notify add')"}, \
-    {"notify-stuck", 0, NL_ARG_DURATION, NL_RUN_OPTION(notify_stuck_ms), "DURATION", NULL, \
-     "With --notify, send a notification if no host of the run finishes for this long (default: " \
-     "the longest of 1h, twice --timeout, and twice the duration of the schedule's last " \
-     "successful run)"}, \
-    {"notify-output", 0, NL_ARG_BOOL, NL_RUN_OPTION(notify_output), NULL, NULL, \
-     "With --notify, include the end of the failed hosts' output in the notification"}, \
-    {"notify-no-recovery", 0, NL_ARG_BOOL, NL_RUN_OPTION(notify_no_recovery), NULL, NULL, \
-     "With --notify, report failures but not recoveries"}
-#define NL_RUN_ROLLOUT_FLAGS \
-    "batch-by", "lock", "pick", "before", "after", "hooks-on", "hook-timeout", "reboot-if", \
-    "batch", "pause", "stop-after", "check", "check-on", "check-timeout", "verify", \
-    "verify-timeout", "reboot", "reboot-timeout", "notify", "notify-stuck", "notify-no-recovery", \
-    "notify-output"
 // clang-format on
 
 #endif

@@ -63,7 +63,7 @@ static bool is_whole_plan(const struct nl_run_plan *of) {
 static bool is_refused(const struct nl_run_plan *of, const Nodelink__V1__CreateRunRequest *request,
                        const struct nl_client_error *error) {
     if (nl_run_is_rollout(of)) {
-        return error->code != NL_RPC_UNIMPLEMENTED && error->code != NL_RPC_FAILED_PRECONDITION;
+        return error->code != NL_RPC_FAILED_PRECONDITION;
     }
     if (request->selection[0] == '\0' &&
         (request->plan->n_agents == 0 || nl_run_plan_is_too_large(request->plan))) {
@@ -77,15 +77,15 @@ static bool is_refused(const struct nl_run_plan *of, const Nodelink__V1__CreateR
 static int fetch_and_print_plan(struct nl_cli *cli, const struct nl_run_plan *of,
                                 Nodelink__V1__CreateRunRequest request,
                                 const struct nl_selected *chosen) {
-    // Use CreateExtendedRun because an older node, which would ignore `dry_run`, rejects that
-    // method. Such a node therefore cannot start the run by accident.
+    // A read is sent before the node's version is known. A node that would ignore `dry_run`, and
+    // start the run, does not have this method.
     const struct nl_client_call call = {.method = "CreateExtendedRun", .request = &request.base};
     struct nl_client_error error;
     int rc = NL_EXIT_OK;
     request.client_version = NL_PLAN_RESUME_VERSION;
     request.if_plan = nl_message_text(of->options->if_plan);
     request.dry_run = request.with_plan = true;
-    nl_run_let_node_select(cli, of, &request);
+    nl_run_let_node_select(of, &request);
     Nodelink__V1__CreateRunReply *reply = nl_cli_try(cli, NULL, &call, &error);
     if (reply == NULL && is_refused(of, &request, &error)) {
         nl_run_name_flags(error.text);
@@ -127,9 +127,6 @@ int nl_run_preview(struct nl_cli *cli, const struct nl_run_plan *plan,
     request.plan.spec = &spec;
     request.plan.agents = chosen->ids;
     request.plan.n_agents = chosen->n;
-    if (nl_run_fit_nodes(cli, NULL, &request) != NL_EXIT_OK) {
-        return NL_EXIT_CLUSTER;
-    }
     Nodelink__V1__CreateRunRequest create = NODELINK__V1__CREATE_RUN_REQUEST__INIT;
     char id[NL_TASK_ID_SIZE];
     const char *key = plan->options->idempotency_key;

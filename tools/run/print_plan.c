@@ -103,7 +103,9 @@ void nl_run_print_plan(FILE *out, const Nodelink__V1__RunPlan *plan) {
     print_duration(out, "timeout", spec->timeout_ms);
     print_counts(out, "batches", plan->batches, plan->n_batches);
     print_generic_settings(out, plan);
-    print_counts(out, "parallel", &plan->parallel, plan->parallel != 0);
+    if (plan->parallel != 0) {
+        fprintf(out, "%-14s%" PRIu32 "\n", "parallel", plan->parallel);
+    }
     const char *pause = plan->n_steps > 0 ? "pause first" : "pause";
     nl_run_print_field(out, pause, plan->ask ? "until it is resumed" : "");
     print_duration(out, pause, plan->pause_ms);

@@ -17,7 +17,6 @@
 #include "tools/run/mistakes.h"
 #include "tools/run/runs.h"
 #include "tools/run/secrets.h"
-#include "tools/task/job_history.h"
 
 typedef Nodelink__V1__Run Run;
 typedef Nodelink__V1__TaskSpec Spec;
@@ -129,16 +128,30 @@ static void ask_for_job(Spec *spec, const Spec *asked) {
     spec->finish_within_ms = asked->finish_within_ms;
 }
 
-// Flags that do not affect the command.
-static const char *const OF_THE_RUN[] = {
-    NL_RUN_ROLLOUT_FLAGS, "retry-failed", "retry-unknown", "unset",   "overwrite-newer", "detach",
-    "idempotency-key",    "secret",       "private",       "dry-run", "if-plan",         "parallel",
-    "no-prefix",          "quiet",        "gather",        "diff",    "output-dir",      "patience",
-    "wait-for-lock",      "no-input",     "allow-paused",  NULL};
+// Returns the first typed flag that affects the command, or NULL.
+static const char *find_command_flag(const struct nl_operands *operands) {
+    static const char *const OF_THE_RUN[] = {"retry-failed",  "retry-unknown",
+                                             "unset",         "overwrite-newer",
+                                             "detach",        "idempotency-key",
+                                             "secret",        "private",
+                                             "dry-run",       "if-plan",
+                                             "no-prefix",     "quiet",
+                                             "gather",        "diff",
+                                             "output-dir",    "patience",
+                                             "wait-for-lock", "no-input",
+                                             "allow-paused",  NULL};
+    for (size_t i = 0; i < operands->n_flags; i++) {
+        const char *name = operands->flags[i].name;
+        if (nl_rollout_find(name) == nullptr && !nl_text_is_listed(name, OF_THE_RUN)) {
+            return name;
+        }
+    }
+    return NULL;
+}
 
 static int check_retry_overrides(const struct nl_cli *cli, const struct nl_run_options *o,
                                  const struct nl_operands *operands, const Spec *old) {
-    const char *flag = nl_args_typed_beside(operands, OF_THE_RUN);
+    const char *flag = find_command_flag(operands);
     bool other_use = operands->n_command > 0 || o->env.count > 0 || o->spec.working_dir != NULL ||
                      o->spec.as_user != NULL || o->spec.shell != NULL || o->spec.login;
     if (old->job[0] != '\0' && operands->n_command == 0 && flag != NULL) {
@@ -219,15 +232,8 @@ static int report_nothing_to_retry(const struct nl_cli *cli, const Run *run, uin
     return NL_EXIT_OK;
 }
 
-// From this feature version on, a retry continues such a host at --verify or --after.
-static bool continues_late_hosts(const struct nl_cli *cli) {
-    uint32_t version = 0;
-    nl_run_need_version(cli, NULL, 0, "a retry", &version);
-    return version >= NL_PLAN_RESUME_VERSION;
-}
-
 // Names the hosts of a step that the retry leaves out because their command succeeded after all.
-static void report_late_success(const struct nl_cli *cli, const Run *run, struct nl_run_part part) {
+static void report_late_success(const Run *run, struct nl_run_part part) {
     const char **names = calloc(part.end - part.start + 1, sizeof *names);
     size_t n = 0;
     for (uint32_t i = part.start; names != NULL && i < part.end && i < run->marks.len; i++) {
@@ -238,13 +244,8 @@ static void report_late_success(const struct nl_cli *cli, const Run *run, struct
     }
     char *agents = n > 0 ? nl_run_fold(names, n) : NULL;
     if (agents != NULL) {
-        bool verify = part.plan->verify != NULL, after = part.plan->after != NULL;
-        bool omitted = (verify || after) && !continues_late_hosts(cli);
-        fprintf(
-            stderr, "nodelink: note: the command succeeded late on %s and is not repeated%s%s\n",
-            agents, omitted && verify ? "; its --verify command did not run" : "",
-            omitted && after ? "; --after did not run, so put the host back into service yourself"
-                             : "");
+        fprintf(stderr, "nodelink: note: the command succeeded late on %s and is not repeated\n",
+                agents);
     }
     free(agents);
     free((void *)names);
@@ -283,36 +284,13 @@ static void warn_of_dropped_hosts(struct nl_cli *cli, const Run *run) {
     nl_rpc_message_free(message);
 }
 
-// Older nodes do not refuse a retry that would undo a later run.
-static int warn_of_later_runs(struct nl_cli *cli, const Run *run) {
-    struct nl_job_history history;
-    uint32_t version = 0;
-    nl_run_need_version(cli, NULL, 0, "a retry", &version);
-    if (version >= NL_PLAN_QUEUE_VERSION || run->plan->spec->job[0] == '\0') {
-        return NL_EXIT_OK;
-    }
-    nl_job_history_read(cli, run->plan->spec->job, &history);
-    const char *later = nl_job_history_find_later(&history, run);
-    int rc = NL_EXIT_OK;
-    if (later != NULL) {
-        char text[NL_MISTAKE_TEXT_SIZE];
-        nl_text_format(text, sizeof text,
-                       "job %s has run again since, as %s; this retry uses the parameters of run "
-                       "%s, and may undo that",
-                       run->plan->spec->job, later, run->id);
-        rc = nl_warnings_report_one(cli, NL_RULE_OUTDATED_RETRY, text, "start a new run instead");
-    }
-    nl_job_history_close(&history);
-    return rc;
-}
-
 static int start_retry(struct nl_cli *cli, struct nl_run_plan *plan) {
     const Run *run = plan->retried;
     uint32_t unknown = plan->options->retry_unknown ? 0 : nl_run_count_unknown(run);
     const struct nl_selected chosen = {.ids = plan->inherited->agents,
                                        .n = plan->inherited->n_agents};
     for (uint32_t i = 0; i < run->plan->n_agents; i = nl_run_part_at(run->plan, i).end) {
-        report_late_success(cli, run, nl_run_part_at(run->plan, i));
+        report_late_success(run, nl_run_part_at(run->plan, i));
     }
     if (unknown > 0 && chosen.n > 0) {
         fprintf(stderr,
@@ -323,9 +301,6 @@ static int start_retry(struct nl_cli *cli, struct nl_run_plan *plan) {
     warn_of_dropped_hosts(cli, run);
     if (chosen.n == 0) {
         return report_nothing_to_retry(cli, run, unknown);
-    }
-    if (warn_of_later_runs(cli, run) != NL_EXIT_OK) {
-        return NL_EXIT_USAGE;
     }
     plan->chosen = &chosen;
     int rc = plan->options->dry_run ? nl_run_preview(cli, plan, &chosen)
@@ -342,7 +317,7 @@ static int unset_flag(const struct nl_cli *cli, const struct nl_operands *operan
     for (char *at = name; (at = strchr(at, '_')) != NULL;) {
         *at = '-';  // `edit` takes the names of fields, such as batch_by
     }
-    if (!nl_args_among(name, NL_REMOVABLE_FLAGS)) {
+    if (!nl_text_is_listed(name, NL_REMOVABLE_FLAGS)) {
         return nl_cli_usage(cli, "--unset %s: a retry cannot remove this; see nodelink run --help",
                             field);
     }

@@ -16,7 +16,6 @@ struct nl_run_roll {
     ProtobufCMessage *reply;       // owned; or NULL
     char *task_key;                // owned; NULL if the task IDs derive from the run's ID
     bool follow_ups;               // the command's task alone does not decide a host's result
-    bool has_after;                // a hook puts hosts back into service
     bool has_before;               // something runs before the first command
     bool throttled;                // --parallel keeps the tasks from all starting at once
     bool client_parallel;  // the run's limit on concurrent hosts is this client's --parallel
@@ -39,7 +38,7 @@ struct nl_run_roll {
 
 // Creates the run on the agents of m->jobs, or adopts the existing run in m->plan->run. The caller
 // frees *ret. Prints errors and returns an exit code of `nodelink run`. If the run has no rollout
-// settings and the cluster cannot execute it, *ret is NULL and the client submits the tasks itself.
+// settings and is too large for the cluster, *ret is NULL and the client submits the tasks itself.
 int nl_run_roll_begin(struct nl_run_many *m, struct nl_run_roll **ret);
 // Ends the program after a signal, while it is unknown whether the cluster has created the run.
 void nl_run_roll_exit_early(const struct nl_run_roll *roll);

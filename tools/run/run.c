@@ -9,7 +9,6 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
-#include "common/proto/context_env.h"
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
 #include "common/proto/task_features.h"
@@ -60,7 +59,7 @@ static const struct nl_arg ARGS[] = {
     NL_HOSTS_FROM_ARG(struct nl_run_options),
     NL_RUN_DRY_RUN_ARG,
     NL_RUN_IF_PLAN_ARG,
-    NL_RUN_ROLLOUT_ARGS,
+    NL_ROLLOUT_FLAGS(NL_ROLLOUT_OF_RUN)  // ends with a comma
     {"retry-failed", 0, NL_ARG_STRING, NL_RUN_OPTION(retry_failed), "RUN", NULL,
      "Repeat the run with this id on the hosts where it failed or did not start. The retry keeps "
      "the run's command and flags unless you give new ones"},
@@ -125,30 +124,10 @@ static int set_script(struct nl_cli *cli, struct nl_run_plan *plan, char *const 
     return NL_EXIT_OK;
 }
 
-// An older node would run the command without the variables for labels and parameters.
-static int check_context_variables(const struct nl_cli *cli, const struct nl_run_plan *plan) {
-    const struct nl_run_options *o = plan->options;
-    const char *texts[] = {plan->script.text != NULL ? plan->script.text : plan->cmd,
-                           o->verify,
-                           o->check,
-                           o->before,
-                           o->after,
-                           o->reboot_if};
-    struct nl_run_plan part = *plan;
-    part.spec.n_argv = 0;
-    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
-        part.spec.cmd = nl_message_text(texts[i]);
-        if (nl_context_is_used(&part.spec)) {
-            return nl_run_check_features(cli, &part);
-        }
-    }
-    return NL_EXIT_OK;
-}
-
 static int set_command(struct nl_cli *cli, struct nl_run_plan *plan,
                        const struct nl_operands *operands, size_t script_operand) {
     if (plan->spec.job[0] != '\0') {
-        return check_context_variables(cli, plan);  // the node knows the command
+        return NL_EXIT_OK;  // the node knows the command
     }
     bool bare_dash =
         operands->count > script_operand && strcmp(operands->items[script_operand], "-") == 0;
@@ -177,8 +156,7 @@ static int set_command(struct nl_cli *cli, struct nl_run_plan *plan,
         return nl_cli_usage(cli, "out of memory");
     }
     plan->spec.cmd = plan->cmd;
-    int rc = nl_cli_check_utf8(cli, "the command", plan->cmd);
-    return rc == NL_EXIT_OK ? check_context_variables(cli, plan) : rc;
+    return nl_cli_check_utf8(cli, "the command", plan->cmd);
 }
 
 static int check_env(const struct nl_cli *cli, const struct nl_arg_list *env) {
@@ -211,9 +189,11 @@ int nl_run_set_process(const struct nl_cli *cli, struct nl_run_plan *plan) {
     plan->spec.n_env = o->env.count;
     plan->spec.private_output = o->private_output;
     plan->spec.allow_paused = o->allow_paused;
+    if (o->private_output && o->tty) {
+        return nl_cli_usage(cli, "--private cannot be combined with -t");
+    }
     int rc = nl_run_wait(cli, plan);
-    rc = rc == NL_EXIT_OK ? nl_run_set_host(cli, plan) : rc;
-    return rc == NL_EXIT_OK ? nl_run_check_features(cli, plan) : rc;
+    return rc == NL_EXIT_OK ? nl_run_set_host(cli, plan) : rc;
 }
 
 static int make_plan(struct nl_cli *cli, struct nl_run_plan *plan, bool many) {
@@ -253,8 +233,8 @@ static int check_options(const struct nl_cli *cli, const struct nl_run_options *
         return nl_cli_usage(
             cli, "-i and --attempts exclude each other, because input cannot be read twice");
     }
-    if (o->parallel == 0 || o->parallel > NL_RUN_PARALLEL_LIMIT) {
-        return nl_cli_usage(cli, "--parallel must be between 1 and %d", NL_RUN_PARALLEL_LIMIT);
+    if (o->parallel == 0) {
+        return nl_cli_usage(cli, "--parallel must be at least 1");
     }
     return many && o->interactive ? nl_run_check_input(cli, o) : NL_EXIT_OK;
 }
@@ -416,7 +396,7 @@ static int run_plan(struct nl_cli *cli, struct nl_run_plan *plan,
 
 static int check_lock_wait(const struct nl_cli *cli, const struct nl_run_plan *plan) {
     const Nodelink__V1__RunPlan *rules = plan->job != NULL ? plan->job->rollout : NULL;
-    bool may_lock = plan->options->rules.lock != NULL ||
+    bool may_lock = plan->options->lock != NULL ||
                     (rules != NULL && (rules->lock[0] != '\0' || rules->n_steps > 0));
     return plan->options->lock_wait_ms == 0 || may_lock
                ? NL_EXIT_OK

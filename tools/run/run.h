@@ -17,7 +17,10 @@
 struct nl_run_many;
 struct nl_run_secrets;
 
-enum { NL_RETRY_ON_MAX = 5, NL_RUN_PARALLEL_LIMIT = 1000 };
+enum {
+    NL_RETRY_ON_MAX = 5,
+    NL_RUN_PARALLEL_LIMIT = 1000,  // hosts whose output one client reads at a time
+};
 
 // Standard output of a task that is part of something else than `run`: nothing is printed
 // but what went wrong.
@@ -103,8 +106,6 @@ struct nl_run_plan {
     const struct nl_run_worker *worker;  // or NULL
     // Not NULL, on many agents: more for the line on a terminal.
     void (*progress)(const struct nl_run_many *m, char *out, size_t size);
-    // Not NULL: what to do after this refusal of a node or an agent, or NULL.
-    const char *(*advice)(const char *refusal);
 };
 
 enum { NL_TASK_ID_SIZE = 65 };
@@ -124,18 +125,13 @@ int nl_run_limits(const struct nl_cli *cli, struct nl_run_plan *plan);
 // code.
 int nl_run_read_at(const struct nl_cli *cli, const char *at, const char *zone, uint64_t *ret_ms);
 
-// The flags that say how the process runs, into the spec. These three report failures on stderr and
+// The flags that say how the process runs, into the spec. These two report failures on stderr and
 // return an exit code.
 int nl_run_set_process(const struct nl_cli *cli, struct nl_run_plan *plan);
-// Its parts: --as and the resource limits; the check that all nodes support what the spec uses.
+// Its part for --as and the resource limits.
 int nl_run_set_host(const struct nl_cli *cli, struct nl_run_plan *plan);
 // Checks the ranges of --attempts and --processes. Returns an exit code.
 int nl_run_check_numbers(const struct nl_cli *cli, const struct nl_run_options *o);
-int nl_run_check_features(const struct nl_cli *cli, const struct nl_run_plan *plan);
-// Reads the cluster's feature version, and refuses `what` if it is lower than `needed`.
-// `client` and `ret` may be NULL.
-int nl_run_need_version(const struct nl_cli *cli, struct nl_client *client, uint32_t needed,
-                        const char *what, uint32_t *ret);
 // The terminal of -t, and what else a session wants, into the plan. NL_EXIT_OK or NL_EXIT_USAGE.
 int nl_run_set_terminal(const struct nl_cli *cli, struct nl_run_plan *plan);
 
@@ -153,8 +149,7 @@ void nl_run_plan_close(struct nl_run_plan *plan);
 int nl_run_go(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_operands *operands);
 
 // Replaces the request's agents with its selector, if the node has to narrow a saved job's hosts.
-void nl_run_let_node_select(const struct nl_cli *cli, const struct nl_run_plan *of,
-                            Nodelink__V1__CreateRunRequest *request);
+void nl_run_let_node_select(const struct nl_run_plan *of, Nodelink__V1__CreateRunRequest *request);
 
 // Returns whether a node would refuse the plan for its size or its number of agents.
 bool nl_run_plan_is_too_large(const Nodelink__V1__RunPlan *plan);

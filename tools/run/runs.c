@@ -48,35 +48,18 @@ static const struct nl_arg LIST_ARGS[] = {
 static const char *const TITLES[] = {"RUN",   "STATE", "AGENTS", "OK",      "FAILED",
                                      "BEGUN", "BY",    "JOB",    "COMMAND", NULL};
 
-static int each_run(struct nl_cli *cli, struct nl_client *client,
-                    Nodelink__V1__ListRunsRequest request, bool (*each)(void *user, const Run *run),
-                    void *user) {
-    struct nl_pages pages = {.call = {.method = "ListRuns", .request = &request.base},
-                             .client = client};
+int nl_runs_each(struct nl_cli *cli, Nodelink__V1__ListRunsRequest request,
+                 bool (*each)(void *user, const Run *run), void *user) {
+    struct nl_pages pages = {.call = {.method = "ListRuns", .request = &request.base}};
     const Nodelink__V1__ListRunsReply *reply;
     bool more = true;
     request.limit = PAGE;
     while (more && (reply = nl_cli_next_page(cli, &pages)) != NULL) {
-        // An older node ignores the filter, and its lists do not name the job.
-        if (request.job[0] != '\0' && reply->n_runs > 0 &&
-            reply->runs[0]->plan->spec->job[0] == '\0') {
-            nl_cli_error(cli, "FAILED_PRECONDITION", "upgrade all nodes, then try again",
-                         "this node is too old to list the runs of a job");
-            nl_cli_end_pages(cli, &pages, NULL);
-            return NL_EXIT_FAILED;
-        }
         for (size_t i = 0; more && i < reply->n_runs; i++) {
             more = each(user, reply->runs[i]);
         }
     }
     return nl_cli_end_pages(cli, &pages, "list runs");
-}
-
-int nl_runs_each(struct nl_cli *cli, struct nl_client *client, const char *schedule,
-                 bool (*each)(void *user, const Run *run), void *user) {
-    Nodelink__V1__ListRunsRequest request = NODELINK__V1__LIST_RUNS_REQUEST__INIT;
-    request.schedule = nl_message_text(schedule);
-    return each_run(cli, client, request, each, user);
 }
 
 static bool is_in_state(const Run *run, const char *state) {
@@ -94,7 +77,7 @@ static bool is_in_state(const Run *run, const char *state) {
 struct listing {
     const struct nl_cli *cli;
     const struct list_options *options;
-    uint64_t since_ms, shown, n_json;
+    uint64_t shown, n_json;
     bool more;  // a run matched after the limit was reached
     struct nl_table table;
 };
@@ -127,7 +110,7 @@ static bool print_run_if_matching(void *user, const Run *run) {
     for (size_t i = 0; i < states->count; i++) {
         wanted = wanted || is_in_state(run, states->items[i]);
     }
-    if (!wanted || !nl_run_is_since(run, l->since_ms)) {
+    if (!wanted) {
         return true;
     }
     l->more = l->options->limit != 0 && l->shown == l->options->limit;
@@ -145,15 +128,15 @@ static bool print_run_if_matching(void *user, const Run *run) {
 
 static int run_list(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     struct listing l = {.cli = cli, .options = options};
+    Nodelink__V1__ListRunsRequest request = NODELINK__V1__LIST_RUNS_REQUEST__INIT;
     (void)operands;
-    if (nl_cli_parse_when(cli, "since", l.options->since, &l.since_ms) != NL_EXIT_OK) {
+    if (nl_cli_parse_when(cli, "since", l.options->since, &request.since_ms) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
     nl_table_init(&l.table, TITLES);
-    Nodelink__V1__ListRunsRequest request = NODELINK__V1__LIST_RUNS_REQUEST__INIT;
     request.schedule = nl_message_text(l.options->schedule);
     request.job = nl_message_text(l.options->job);
-    int rc = each_run(cli, NULL, request, print_run_if_matching, &l);
+    int rc = nl_runs_each(cli, request, print_run_if_matching, &l);
     if (rc == NL_EXIT_OK) {
         nl_output_end_list(cli, l.n_json, &l.table);
     }
@@ -333,8 +316,8 @@ static int run_pause(struct nl_cli *cli, const struct nl_operands *operands, con
     return stop_run(cli, operands->items[0], NODELINK__V1__RUN_CHANGE__VERB__PAUSE, "is paused");
 }
 
-// Reads the number of the run's current pause. It is 0 if the run is not paused, or if a node is
-// too old to check the number. Returns an exit code.
+// Reads the number of the run's current pause. It is 0 if the run is not paused. Returns an exit
+// code.
 static int read_current_pause(struct nl_cli *cli, char *id, uint32_t *ret) {
     Nodelink__V1__GetRunRequest request = NODELINK__V1__GET_RUN_REQUEST__INIT;
     const struct nl_client_call call = {.method = "GetRun", .request = &request.base};
@@ -359,7 +342,7 @@ static int read_named_pause(struct nl_cli *cli, const char *text, uint32_t *ret)
                             text);
     }
     *ret = (uint32_t)pause;
-    return nl_run_need_version(cli, NULL, NL_RUN_CONSENT_VERSION, "--if-pause", NULL);
+    return NL_EXIT_OK;
 }
 
 static int run_resume(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {

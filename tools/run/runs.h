@@ -11,9 +11,9 @@
 const Nodelink__V1__Run *nl_run_get(struct nl_cli *cli, const char *id, const char *retry_id,
                                     ProtobufCMessage **ret_message, int *ret_exit);
 
-// Calls `each` for the runs of a schedule (NULL: all runs), newest first, until it returns false.
+// Calls `each` for the runs that match the request, newest first, until it returns false.
 // Returns an exit code; failures are reported.
-int nl_runs_each(struct nl_cli *cli, struct nl_client *client, const char *schedule,
+int nl_runs_each(struct nl_cli *cli, Nodelink__V1__ListRunsRequest request,
                  bool (*each)(void *user, const Nodelink__V1__Run *run), void *user);
 
 // Calls `each` once for every group of hosts with the same result (mark) and note.

@@ -44,8 +44,8 @@ static const char *format_schedule_timing(const Nodelink__V1__Schedule *s, char 
     return out;
 }
 
-// Returns the name of the schedule's health, or "-" if the node does not report health (`now_ms` is
-// 0).
+// Returns the name of the schedule's health, or "-" if the node has just started and does not know
+// the time yet (`now_ms` is 0).
 static const char *get_health_name(const Nodelink__V1__ScheduleRecord *r, uint64_t now_ms) {
     return now_ms != 0 ? nl_schedule_health_name(nl_schedule_health(r, now_ms)) : "-";
 }

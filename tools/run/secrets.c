@@ -246,11 +246,9 @@ char *nl_run_certificate(const Nodelink__V1__GetAgentReply *reply,
     }
     *ret_error = (struct nl_client_error){.code = NL_RPC_FAILED_PRECONDITION};
     snprintf(ret_error->text, sizeof ret_error->text,
-             "agent %s has no key for secrets because it, or a node, runs an older version; "
-             "nothing was done",
-             agent->id);
+             "agent %s has no key for secrets; nothing was done", agent->id);
     snprintf(ret_error->next, sizeof ret_error->next,
-             "upgrade the agent and all nodes; the agent gets a key shortly afterwards");
+             "start or upgrade the agent; it gets a key shortly after it connects");
     return NULL;
 }
 
@@ -365,7 +363,6 @@ bool nl_run_seal_plan(const struct nl_run_plan *of, struct nl_client *client, bo
     // (the check after each host's command), so compute the same settings here first.
     nl_plan_copy(&request->plan, &group);
     nl_plan_complete(&group.plan);
-    group.plan.verify = request->older_nodes ? NULL : group.plan.verify;
     for (size_t at = 0; at < n; at += size) {
         group.plan.agents = request->plan.agents + at;
         group.plan.n_agents = n - at < size ? n - at : size;

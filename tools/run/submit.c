@@ -7,14 +7,12 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/proto/runs.h"
-#include "common/proto/task_features.h"
 #include "tools/core/interrupt.h"
 
 enum { SUBMIT_MS_MAX = 10000, ASK_MS = 2000 };
 
 // The state of one submission. If there are secrets, it first fetches the agent's certificate. If
-// an older node rejects the task, it fetches that node's name for the error. If the task ID exists,
-// it fetches that task's upload and secrets and submits again.
+// the task ID exists, it fetches that task's upload and secrets and submits again.
 struct submit {
     struct nl_client *client;
     Nodelink__V1__SubmitTaskRequest *request;
@@ -26,7 +24,6 @@ struct submit {
     nl_client_cb done;
     void *user;
     struct nl_client_error error;
-    Nodelink__V1__GetStatusRequest status;
     Nodelink__V1__GetTaskRequest get;
     Nodelink__V1__GetAgentRequest agent;
     const struct nl_run_secrets *secrets;  // NULL: none
@@ -34,7 +31,6 @@ struct submit {
     struct nl_run_replay *replay;  // NULL if the task ID is random
     uint64_t sent_ms;              // wall clock
     bool doubt;                    // the reply to an earlier try was lost
-    ProtobufCMessage *reply;       // owned; kept while the time of a replayed task is fetched
 };
 
 static void finish_submit(struct submit *s, const struct nl_client_error *error,
@@ -52,39 +48,6 @@ static void finish_submit(struct submit *s, const struct nl_client_error *error,
 }
 
 static int start_submit_call(struct submit *s);
-
-// ---- the node is of an earlier version ---------------------------------------
-
-static void report_node_too_old(struct submit *s, const char *name, const char *version) {
-    struct nl_client_error *e = &s->error;
-    snprintf(e->text, sizeof e->text,
-             "node %s (version %s, %s) does not support standard input, terminals, copies, other "
-             "host users or resource limits; nothing was done",
-             name, version, e->address);
-    snprintf(e->next, sizeof e->next, "upgrade node %s, then try again", name);
-    finish_submit(s, e, NULL);
-}
-
-static void on_status(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
-    struct submit *s = user;
-    const Nodelink__V1__GetStatusReply *status = (const void *)message;
-    if (error != NULL) {
-        report_node_too_old(s, s->error.address, "not known");
-    } else {
-        report_node_too_old(s, status->name, status->version);
-        nl_rpc_message_free(message);
-    }
-}
-
-static bool request_node_status(struct submit *s) {
-    s->status = (Nodelink__V1__GetStatusRequest)NL_BRIEF_STATUS_REQUEST;
-    struct nl_client_call call = {.method = "GetStatus",
-                                  .request = &s->status.base,
-                                  .repeat = NL_CLIENT_READ,
-                                  .timeout_ms = ASK_MS,
-                                  .only = s->error.address};
-    return nl_client_start(s->client, &call, on_status, s) == NL_OK;
-}
 
 // ---- the same task again -------------------------------------------------------
 
@@ -108,34 +71,20 @@ static void on_existing_task(void *user, const struct nl_client_error *error,
     }
 }
 
-static bool request_existing_task(struct submit *s, nl_client_cb done) {
+static bool request_existing_task(struct submit *s) {
     nodelink__v1__get_task_request__init(&s->get);
     s->get.task_id = s->request->task_id;
     struct nl_client_call call = {
         .method = "GetTask", .request = &s->get.base, .timeout_ms = ASK_MS};
-    return nl_client_start(s->client, &call, done, s) == NL_OK;
+    return nl_client_start(s->client, &call, on_existing_task, s) == NL_OK;
 }
 
-static void on_replayed_task(void *user, const struct nl_client_error *error,
-                             ProtobufCMessage *message) {
-    struct submit *s = user;
-    const Nodelink__V1__GetTaskReply *reply = (const void *)message;
-    *s->replay =
-        nl_run_replay_of(error == NULL ? reply->task->created_ms : 0, s->doubt, s->sent_ms);
-    nl_rpc_message_free(message);
-    finish_submit(s, NULL, s->reply);
-}
-
-// Returns true if it must first fetch the task, because an older node does not report its time.
-static bool check_replay(struct submit *s, ProtobufCMessage *message) {
-    const Nodelink__V1__SubmitTaskReply *reply = (const void *)message;
+static void check_replay(struct submit *s, const Nodelink__V1__SubmitTaskReply *reply) {
     if (s->replay == NULL || !reply->existed) {
-        return false;
+        return;
     }
     s->doubt = s->doubt && s->before == NULL;  // this client cannot have created that task
     *s->replay = nl_run_replay_of(reply->created_ms, s->doubt, s->sent_ms);
-    s->reply = message;
-    return reply->created_ms == 0 && request_existing_task(s, on_replayed_task);
 }
 
 // ---- submitting ------------------------------------------------------------------
@@ -143,30 +92,21 @@ static bool check_replay(struct submit *s, ProtobufCMessage *message) {
 static void on_submitted(void *user, const struct nl_client_error *error,
                          ProtobufCMessage *message) {
     struct submit *s = user;
-    bool asked = false;
     bool again = (s->request->spec->upload[0] != '\0' || s->secrets != NULL) && s->before == NULL;
-    if (error != NULL) {
-        s->error = *error;
-    }
     if (error == NULL) {
-        asked = check_replay(s, message);
-    } else if (error->code == NL_RPC_UNIMPLEMENTED) {
-        asked = request_node_status(s);
-    } else if (error->code == NL_RPC_ALREADY_EXISTS && again) {
-        asked = request_existing_task(s, on_existing_task);
+        check_replay(s, (const void *)message);
+        finish_submit(s, NULL, message);
+        return;
     }
-    if (!asked) {
+    s->error = *error;
+    if (error->code != NL_RPC_ALREADY_EXISTS || !again || !request_existing_task(s)) {
         finish_submit(s, error, message);
     }
 }
 
 static int start_submit_call(struct submit *s) {
-    // Use SubmitInputTask if the task has fields added after feature version 6 (the first release).
-    // A node of that release rejects this method, whereas with SubmitTask it would ignore those
-    // fields.
-    bool newer = nl_task_unsupported_by_nodes(s->request->spec, 6) != NULL;
     struct nl_client_call call = {
-        .method = newer ? "SubmitInputTask" : "SubmitTask",
+        .method = "SubmitTask",
         .request = &s->request->base,
         .repeat = NL_CLIENT_IDEMPOTENT,
         .timeout_ms = s->patience_ms < SUBMIT_MS_MAX ? s->patience_ms : SUBMIT_MS_MAX,
@@ -226,11 +166,9 @@ static int start_submit(struct submit settings) {
 }
 
 int nl_run_submit(struct nl_client *client, Nodelink__V1__SubmitTaskRequest *request,
-                  const struct nl_run_secrets *secrets, uint64_t patience_ms, nl_client_cb done,
-                  void *user) {
+                  uint64_t patience_ms, nl_client_cb done, void *user) {
     return start_submit((struct submit){.client = client,
                                         .request = request,
-                                        .secrets = secrets,
                                         .patience_ms = patience_ms,
                                         .done = done,
                                         .user = user});

@@ -13,14 +13,10 @@
 // Starts a SubmitTask call like nl_client_start. The request is borrowed until `done` is called.
 // The time limit is at most 10 s, so a missing quorum is reported sooner than for a task that
 // already runs.
-//
-// The task is never sent to a node that is too old and would run it without its input; the error
-// then names that node. If `secrets` is not NULL, they are first encrypted for the agent.
 int nl_run_submit(struct nl_client *client, Nodelink__V1__SubmitTaskRequest *request,
-                  const struct nl_run_secrets *secrets, uint64_t patience_ms, nl_client_cb done,
-                  void *user);
-// The same for a task of `plan`. Sets *ret_replay before it calls `done`, if an earlier command
-// has submitted the task.
+                  uint64_t patience_ms, nl_client_cb done, void *user);
+// The same for a task of `plan`, whose secrets are first encrypted for the agent. Sets *ret_replay
+// before it calls `done`, if an earlier command has submitted the task.
 int nl_run_submit_plan(struct nl_client *client, Nodelink__V1__SubmitTaskRequest *request,
                        const struct nl_run_plan *plan, struct nl_run_replay *ret_replay,
                        nl_client_cb done, void *user);

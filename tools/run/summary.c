@@ -126,20 +126,6 @@ static bool ask_for_hosts(const struct nl_run_many *m, json_t *drained, json_t *
     return true;
 }
 
-// Older nodes keep no records, so this infers the drained hosts from the run's results.
-static void infer_drained(const struct nl_run_many *m, json_t *drained) {
-    for (size_t i = 0; m->roll->has_after && i < m->n; i++) {
-        Nodelink__V1__RunMark mark = nl_run_roll_mark(m->roll, i);
-        Nodelink__V1__RunDetail detail = nl_run_host_detail(m->roll->run, i);
-        bool failed = mark >= MARK(FAILED) && mark <= MARK(LOST) &&
-                      detail != DETAIL(CONDITION_FAILED) && detail != DETAIL(CONDITION);
-        if (!m->jobs[i].lacks_after &&
-            (failed || detail == DETAIL(LEFT_OUT) || detail == DETAIL(BEFORE_FAILED))) {
-            json_object_set_new(drained, m->jobs[i].agent, json_true());
-        }
-    }
-}
-
 // Prints a line if the set is not empty, and frees the set.
 static void print_set(const char *before, json_t *set, const char *after) {
     char *names = nl_run_fold_set(set);
@@ -224,7 +210,8 @@ static void summarize_unfinished(const struct nl_run_many *m) {
     }
     json_t *drained = json_object(), *changed = json_object();
     if (!ask_for_hosts(m, drained, changed)) {
-        infer_drained(m, drained);
+        fputs("Hosts may still be out of service or half updated; see nodelink unfinished list.\n",
+              stderr);
     }
     bool any = json_object_size(drained) + json_object_size(changed) > 0;
     print_set("Hosts that were drained and did not succeed are still out of service: ", drained,

@@ -65,10 +65,9 @@ int nl_inventory_parse(struct nl_inventory *inventory, const char *name, char *t
 // ---- files -----------------------------------------------------------------
 
 static int report_read_error(struct loader *l, const char *name, int err) {
-    return nl_inventory_fail(set_error_file(l->inventory, name), "cannot read it: %s",
-                             err == NL_EINVAL    ? "it is not text in UTF-8 or UTF-16"
-                             : err == NL_ETOOBIG ? "the inventory is larger than 16 MiB"
-                                                 : nl_strerror(err));
+    return nl_inventory_fail(
+        set_error_file(l->inventory, name), "cannot read it: %s",
+        err == NL_ETOOBIG ? "the inventory is larger than 16 MiB" : nl_textfile_problem(err));
 }
 
 // Reads standard input like nl_textfile_read. That function cannot be used, because standard input

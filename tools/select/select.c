@@ -16,10 +16,7 @@
 #include "tools/select/agents.h"
 #include "tools/select/inventory.h"
 
-enum {
-    SHOWN_MAX = 200,
-    TRUST_VERSION = 15,  // nodes check declared labels from this feature version on
-};
+enum { SHOWN_MAX = 200 };
 
 struct search {
     struct nl_cli *cli;
@@ -40,8 +37,7 @@ struct search {
     ProtobufCMessage *groups;  // the cluster's groups; owned; NULL: not fetched yet
     // a call to the cluster failed, and the error was printed
     bool no_answer;
-    bool node_checks_labels;  // the node is known to check declared labels for a job
-    bool starts_from_all;     // the selector only narrows, and --label selects
+    bool starts_from_all;  // the selector only narrows, and --label selects
     // The error for the first agent that is refused because it matches only by labels that it
     // declares itself. Empty if there is no such agent.
     char untrusted[NL_SELECTOR_TRUST_WHY];
@@ -123,12 +119,9 @@ static bool fetch_cluster_groups(struct search *s) {
     if (s->groups != NULL) {
         return true;
     }
-    // UNIMPLEMENTED is not an error: older nodes do not support groups.
-    s->no_answer = error.code != NL_RPC_UNIMPLEMENTED;
-    if (s->no_answer) {
-        s->chosen->unreachable = error.unreachable;
-        nl_cli_fail_call(s->cli, &error, "list the groups");
-    }
+    s->no_answer = true;
+    s->chosen->unreachable = error.unreachable;
+    nl_cli_fail_call(s->cli, &error, "list the groups");
     return false;
 }
 
@@ -250,21 +243,6 @@ static int parse_selection_options(struct search *s) {
 
 // ---- matching agents -------------------------------------------------------
 
-// A node before TRUST_VERSION would let a job-only user reach a host by its declared labels. In
-// that case, or without an answer, only a user who may run any command there passes.
-static bool may_use_declared_labels(struct search *s, const Nodelink__V1__Agent *agent) {
-    Nodelink__V1__WhoAmIRequest request = NODELINK__V1__WHO_AM_IREQUEST__INIT;
-    const struct nl_client_call call = {.method = "WhoAmI", .request = &request.base};
-    struct nl_client_error ignored;
-    request.verb = (char *)"run";
-    request.agent_id = agent->id;
-    Nodelink__V1__WhoAmIReply *reply = nl_cli_try(s->cli, s->client, &call, &ignored);
-    s->node_checks_labels = reply != NULL && reply->feature_version >= TRUST_VERSION;
-    bool allowed = s->node_checks_labels || (reply != NULL && reply->allowed);
-    nl_rpc_message_free((ProtobufCMessage *)reply);
-    return allowed;
-}
-
 static int add_agent_if_matching(void *user, const Nodelink__V1__Agent *agent) {
     struct search *s = user;
     const struct nl_selector_agent asked = {.id = agent->id,
@@ -281,12 +259,9 @@ static int add_agent_if_matching(void *user, const Nodelink__V1__Agent *agent) {
         }
         return NL_OK;
     }
-    bool secrets = s->wanted->secrets;
-    if (s->untrusted[0] == '\0' && (secrets || (s->wanted->job && !s->node_checks_labels)) &&
-        !nl_selector_trusts(s->choose, &asked, agent->set_labels, agent->n_set_labels,
-                            secrets ? "secrets" : "jobs under a job-only role", s->untrusted) &&
-        !secrets && may_use_declared_labels(s, agent)) {
-        s->untrusted[0] = '\0';
+    if (s->wanted->secrets && s->untrusted[0] == '\0') {
+        nl_selector_trusts(s->choose, &asked, agent->set_labels, agent->n_set_labels, "secrets",
+                           s->untrusted);
     }
     s->n_with_bash += nl_sh_is_bash(agent->facts);
     int rv = append_id(s->chosen, agent);
@@ -321,7 +296,7 @@ static void warn_of_missing_facts(const struct search *s) {
     }
     fprintf(stderr,
             "nodelink: note: skipping agents whose host facts are not known: %s%s. An agent "
-            "reports them when it connects, once it and all nodes are upgraded.\n",
+            "reports them when it connects, once it is upgraded.\n",
             s->without_facts, more);
 }
 

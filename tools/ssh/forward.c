@@ -41,12 +41,6 @@ static int forward_stdio(struct nl_cli *cli, const struct options *given, const 
     plan.spec.argv = argv;
     plan.spec.n_argv = 1;
     int rc = nl_stream_run(cli, &plan, agent, "forward");
-    if (rc == NL_FORWARD_EXIT_USAGE) {
-        nl_cli_fail(cli,
-                    &(struct nl_failure){.code = "FAILED_PRECONDITION",
-                                         .next = "upgrade the agent and restart its supervisor"},
-                    "agent %s does not support port forwarding", agent);
-    }
     return rc == NL_EXIT_OK || rc > 128 ? rc : NL_EXIT_SSH;
 }
 

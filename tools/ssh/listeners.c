@@ -29,7 +29,6 @@ struct port {
     uv_poll_t poll;
     struct nl_tunnel *tunnel;  // the tunnel that takes new connections, or NULL
     uint64_t rest_ms, rest_until_ms;
-    uint64_t single_until_ms;  // until this time, each connection gets its own task
 };
 
 struct server {
@@ -193,12 +192,11 @@ static void start_backoff(struct port *p) {
         p->rest_ms = p->rest_ms == 0 ? REST_MS : MIN(2 * p->rest_ms, REST_MS_MAX);
         p->rest_until_ms = uv_now(p->server->loop) + p->rest_ms;
     }
-    p->single_until_ms = 0;
 }
 
-static struct nl_tunnel *start_tunnel(struct port *p, int fd) {
+static struct nl_tunnel *start_tunnel(struct port *p) {
     struct server *s = p->server;
-    struct nl_tunnel *t = nl_tunnel_start(s->cli, s->plan, p->listener->target, fd);
+    struct nl_tunnel *t = nl_tunnel_start(s->cli, s->plan, p->listener->target);
     if (t == NULL) {
         start_backoff(p);
         return NULL;
@@ -206,7 +204,7 @@ static struct nl_tunnel *start_tunnel(struct port *p, int fd) {
     s->tunnels[s->n_tunnels].tunnel = t;
     s->tunnels[s->n_tunnels++].port = p;
     // Look up the agent's node again, because the agent may have moved to another node.
-    if (fd < 0 && !s->search.running) {
+    if (!s->search.running) {
         nl_owner_search_start(&s->search, s->plan->spec.agent_id);
     }
     return t;
@@ -227,9 +225,8 @@ static void on_connection(uv_poll_t *handle, int status, int events) {
     bool resting = uv_now(s->loop) < p->rest_until_ms;
     (void)status;
     (void)events;
-    if (can_accept_connection(p) && p->tunnel == NULL && !resting &&
-        uv_now(s->loop) >= p->single_until_ms) {
-        p->tunnel = start_tunnel(p, -1);
+    if (can_accept_connection(p) && p->tunnel == NULL && !resting) {
+        p->tunnel = start_tunnel(p);
         return;
     }
     for (; can_accept_connection(p); s->connections++) {
@@ -240,10 +237,8 @@ static void on_connection(uv_poll_t *handle, int status, int events) {
         }
         if (p->tunnel != NULL) {
             nl_tunnel_add(p->tunnel, fd);
-        } else if (resting) {
-            nl_mux_reset_socket(fd);
         } else {
-            start_tunnel(p, fd);
+            nl_mux_reset_socket(fd);
         }
     }
 }
@@ -252,9 +247,7 @@ static void on_connection(uv_poll_t *handle, int status, int events) {
 static bool step_tunnel(struct port *p, struct nl_tunnel *t) {
     bool alive = nl_tunnel_step(t);
     enum nl_tunnel_state state = nl_tunnel_state(t);
-    if (state == NL_TUNNEL_UNSUPPORTED) {
-        p->single_until_ms = uv_now(p->server->loop) + NL_MUX_ADMIT_MS;
-    } else if (state == NL_TUNNEL_FAILED) {
+    if (state == NL_TUNNEL_FAILED) {
         start_backoff(p);
     } else if (state == NL_TUNNEL_OPEN) {
         p->rest_ms = 0;

@@ -12,6 +12,7 @@
 #include "common/proto/streams.h"
 #include "common/term/escape.h"
 #include "tools/run/submit.h"
+#include "tools/task/cancel.h"
 #include "tools/terminal/typing.h"
 
 // A tunnel is a task, and occupies a capacity slot. It therefore ends after IDLE_MS without
@@ -34,9 +35,8 @@ struct nl_tunnel {
     // keeps running.
     uint64_t started_ms;
     uint64_t used_ms;  // when it opened, or last had a connection
-    bool single;
-    bool calling;  // the submit or the cancel is in progress
-    bool running;  // the task may exist, and has neither ended nor been cancelled
+    bool calling;      // the submit or the cancel is in progress
+    bool running;      // the task may exist, and has neither ended nor been cancelled
     bool stopping, input_ended;
     char errors[256];  // the start of the task's standard error
 };
@@ -65,16 +65,6 @@ static void fail_tunnel(struct nl_tunnel *t, const char *why) {
     nl_tunnel_stop(t);
 }
 
-// If a tunnel for many connections is rejected, assumes that a node or the agent is too old for it.
-// The caller then falls back to one task per connection. If the rejection had another cause, that
-// task reports the error.
-static void mark_unsupported(struct nl_tunnel *t) {
-    if (!t->single && t->state == NL_TUNNEL_STARTING) {
-        t->state = NL_TUNNEL_UNSUPPORTED;
-        t->stopping = true;
-    }
-}
-
 // ---- input -----------------------------------------------------------------
 
 static void send_input(void *user, const uint8_t *data, size_t len) {
@@ -87,12 +77,8 @@ static void send_input(void *user, const uint8_t *data, size_t len) {
 }
 
 static void on_connection_failed(void *user, int error) {
-    if (error == 0) {
-        nl_tunnel_stop(user);
-    } else {
-        print_forward_error(
-            user, error == NL_MUX_UNKNOWN_HOST ? "the host name was not found" : strerror(error));
-    }
+    print_forward_error(
+        user, error == NL_MUX_UNKNOWN_HOST ? "the host name was not found" : strerror(error));
 }
 
 static void on_input_room(void *user) {
@@ -123,7 +109,7 @@ static void open_input(struct nl_tunnel *t) {
     if (t->state != NL_TUNNEL_STARTING) {
         return;
     }
-    t->state = t->single ? NL_TUNNEL_RETIRED : NL_TUNNEL_OPEN;
+    t->state = NL_TUNNEL_OPEN;
     t->used_ms = nl_clock_boot_ms();
     if (nl_typing_start(t->plan->client, &options, &events, t, &t->typing) != NL_OK) {
         fail_tunnel(t, "out of memory");
@@ -131,13 +117,6 @@ static void open_input(struct nl_tunnel *t) {
 }
 
 // ---- the task --------------------------------------------------------------
-
-static void on_task(void *user, const Nodelink__V1__Task *task) {
-    struct nl_tunnel *t = user;
-    if (t->single && task->state == NODELINK__V1__TASK_STATE__TASK_RUNNING) {
-        open_input(t);
-    }
-}
 
 static void on_wait(void *user, Nodelink__V1__WaitKind kind, const char *line) {
     const struct nl_tunnel *t = user;
@@ -178,26 +157,16 @@ static void on_end(void *user, const struct nl_client_error *error,
     if (task->state == NODELINK__V1__TASK_STATE__TASK_COMPLETED && t->input_ended) {
         return;
     }
-    bool too_old = task->has_result && task->result->exit_code == NL_FORWARD_EXIT_USAGE;
-    if (too_old ||
-        (task->has_result && task->result->kind == NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED)) {
-        mark_unsupported(t);
-    } else if (t->single && task->has_result) {
-        t->state = NL_TUNNEL_RETIRED;  // the task started, and only its connection failed
-    }
     char text[600];
     t->errors[strcspn(t->errors, "\n")] = '\0';
     snprintf(text, sizeof text, "task %s ended: %s", t->id,
              t->errors[0] != '\0' ? t->errors : task->reason);
-    fail_tunnel(t, too_old ? "the agent does not support port forwarding; upgrade it" : text);
+    fail_tunnel(t, text);
 }
 
 static void on_submitted(void *user, const struct nl_client_error *error, ProtobufCMessage *reply) {
-    static const struct nl_follow_events events = {.on_task = on_task,
-                                                   .on_wait = on_wait,
-                                                   .on_output = on_output,
-                                                   .on_gap = on_gap,
-                                                   .on_end = on_end};
+    static const struct nl_follow_events events = {
+        .on_wait = on_wait, .on_output = on_output, .on_gap = on_gap, .on_end = on_end};
     struct nl_tunnel *t = user;
     const struct nl_follow_options options = {.task_id = t->id,
                                               .output = true,
@@ -207,9 +176,6 @@ static void on_submitted(void *user, const struct nl_client_error *error, Protob
     nl_rpc_message_free(reply);
     t->calling = false;
     t->running = error == NULL || error->outcome == NL_CLIENT_UNKNOWN;
-    if (error != NULL && error->code == NL_RPC_INVALID_ARGUMENT) {
-        mark_unsupported(t);
-    }
     if (error != NULL) {
         fail_tunnel(t, error->text);
     } else if (nl_follow_start(t->plan->client, &options, &events, t, &t->follow) != NL_OK) {
@@ -226,17 +192,11 @@ static void on_cancelled(void *user, const struct nl_client_error *error, Protob
 }
 
 static void cancel_task(struct nl_tunnel *t) {
-    const struct nl_client_call call = {.method = "CancelTask",
-                                        .request = &t->cancel.base,
-                                        .repeat = NL_CLIENT_IDEMPOTENT,
-                                        .timeout_ms = CANCEL_MS};
-    nodelink__v1__cancel_task_request__init(&t->cancel);
-    t->cancel.task_id = t->id;
-    t->cancel.reason = nl_message_text("the client stopped forwarding");
+    struct nl_client_call call = nl_cancel_call(&t->cancel, t->id, "the client stopped forwarding");
+    call.timeout_ms = CANCEL_MS;
     t->running = false;
     t->calling = nl_client_start(t->plan->client, &call, on_cancelled, t) == NL_OK;
     if (t->follow != NULL) {
-        nl_follow_pause(t->follow, false);
         nl_follow_stop(t->follow);
     }
 }
@@ -254,7 +214,6 @@ bool nl_tunnel_step(struct nl_tunnel *t) {
         retire_if_idle(t);
         nl_mux_pause(t->mux, t->typing == NULL || !nl_typing_has_room(t->typing));
         nl_mux_flush(t->mux);
-        nl_follow_pause(t->follow, nl_mux_is_full(t->mux));
         if (!t->input_ended && nl_mux_count(t->mux) == 0 &&
             nl_tunnel_state(t) == NL_TUNNEL_RETIRED) {
             send_input(t, NULL, 0);
@@ -271,17 +230,13 @@ bool nl_tunnel_step(struct nl_tunnel *t) {
 }
 
 struct nl_tunnel *nl_tunnel_start(const struct nl_cli *cli, const struct nl_run_plan *plan,
-                                  const char *target, int fd) {
+                                  const char *target) {
     static const struct nl_mux_events events = {.send = send_input,
                                                 .on_failed = on_connection_failed};
     struct nl_tunnel *t = malloc(sizeof *t);
-    enum nl_mux_role role = fd >= 0 ? NL_MUX_SINGLE : NL_MUX_CLIENT;
     struct nl_mux *mux =
-        t != NULL ? nl_mux_new(nl_client_loop(plan->client), role, &events, t) : NULL;
+        t != NULL ? nl_mux_new(nl_client_loop(plan->client), NL_MUX_CLIENT, &events, t) : NULL;
     if (mux == NULL) {
-        if (fd >= 0) {
-            nl_mux_reset_socket(fd);
-        }
         free(t);
         return NULL;
     }
@@ -292,18 +247,14 @@ struct nl_tunnel *nl_tunnel_start(const struct nl_cli *cli, const struct nl_run_
                            .spec = plan->spec,
                            .submit = NODELINK__V1__SUBMIT_TASK_REQUEST__INIT,
                            .mux = mux,
-                           .started_ms = nl_clock_boot_ms(),
-                           .single = fd >= 0};
+                           .started_ms = nl_clock_boot_ms()};
     t->spec.argv = t->argv;
-    t->spec.n_argv = t->single ? 1 : 2;
+    t->spec.n_argv = 2;
     t->submit.task_id = nl_message_text(nl_run_task_id(plan->options, t->spec.agent_id, t->id));
     t->submit.spec = &t->spec;
     nl_mux_pause(mux, true);
-    if (t->single) {
-        nl_mux_add(mux, fd);
-    }
-    t->calling = nl_run_submit(plan->client, &t->submit, NULL, plan->options->patience_ms,
-                               on_submitted, t) == NL_OK;
+    t->calling = nl_run_submit(plan->client, &t->submit, plan->options->patience_ms, on_submitted,
+                               t) == NL_OK;
     if (!t->calling) {
         fail_tunnel(t, "out of memory");
     }

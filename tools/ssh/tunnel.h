@@ -11,17 +11,14 @@ enum nl_tunnel_state {
     NL_TUNNEL_FULL,
     NL_TUNNEL_RETIRED,  // accepts no new connections, and ends after the last one
     NL_TUNNEL_FAILED,   // the task did not start; the reason was printed
-    // the task did not start, perhaps because a node or the agent is too old
-    NL_TUNNEL_UNSUPPORTED,
 };
 
 struct nl_tunnel;
 
-// Starts a tunnel. `plan` must come from nl_stream_prepare and name the agent. If `fd` is -1, the
-// task carries many connections. Otherwise it takes ownership of that socket and carries only it,
-// which older agents also support. Returns NULL if out of memory.
+// Starts a tunnel. `plan` must come from nl_stream_prepare and name the agent. Returns NULL if
+// out of memory.
 struct nl_tunnel *nl_tunnel_start(const struct nl_cli *cli, const struct nl_run_plan *plan,
-                                  const char *target, int fd);
+                                  const char *target);
 enum nl_tunnel_state nl_tunnel_state(const struct nl_tunnel *t);
 // Adds a connection and takes ownership of its socket. The state must be NL_TUNNEL_OPEN.
 void nl_tunnel_add(struct nl_tunnel *t, int fd);

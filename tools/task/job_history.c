@@ -16,8 +16,6 @@ struct nl_job_start {
     const char *kind, *id, *state;
     const Nodelink__V1__TaskSpec *spec;
     uint64_t created_ms;
-    const Nodelink__V1__Task *task;  // NULL for a run
-    bool is_retry;
 };
 
 static bool fetch_runs_and_tasks(struct nl_cli *cli, const char *name, struct nl_job_history *ret) {
@@ -45,8 +43,8 @@ static int compare_newest_first(const void *a, const void *b) {
     return (x->created_ms < y->created_ms) - (x->created_ms > y->created_ms);
 }
 
-// Returns false if memory runs out, or if an older node has ignored the filters.
-static bool merge_starts(const char *name, struct nl_job_history *h) {
+// Returns false if memory runs out.
+static bool merge_starts(struct nl_job_history *h) {
     const Nodelink__V1__ListRunsReply *runs = (const void *)h->runs;
     const Nodelink__V1__ListTasksReply *tasks = (const void *)h->tasks;
     h->starts = calloc(runs->n_runs + tasks->n_tasks + 1, sizeof *h->starts);
@@ -55,22 +53,13 @@ static bool merge_starts(const char *name, struct nl_job_history *h) {
     }
     for (size_t i = 0; i < runs->n_runs; i++) {
         const Nodelink__V1__Run *run = runs->runs[i];
-        h->starts[h->n++] = (struct nl_job_start){
-            "run",           run->id, nl_run_state_name(run),        run->plan->spec,
-            run->created_ms, NULL,    run->plan->retry_of[0] != '\0'};
+        h->starts[h->n++] = (struct nl_job_start){"run", run->id, nl_run_state_name(run),
+                                                  run->plan->spec, run->created_ms};
     }
     for (size_t i = 0; i < tasks->n_tasks; i++) {
         const Nodelink__V1__Task *task = tasks->tasks[i];
         h->starts[h->n++] = (struct nl_job_start){
-            "task", task->id, nl_format_task_state(task->state), task->spec, task->created_ms,
-            task,   false};
-    }
-    for (size_t i = 0; i < h->n; i++) {
-        const Nodelink__V1__TaskSpec *spec = h->starts[i].spec;
-        if (spec == NULL || spec->job[0] == '\0' || spec->run[0] != '\0' ||
-            (name[0] != '\0' && strcmp(spec->job, name) != 0)) {
-            return false;
-        }
+            "task", task->id, nl_format_task_state(task->state), task->spec, task->created_ms};
     }
     qsort(h->starts, h->n, sizeof *h->starts, compare_newest_first);
     return true;
@@ -78,7 +67,7 @@ static bool merge_starts(const char *name, struct nl_job_history *h) {
 
 void nl_job_history_read(struct nl_cli *cli, const char *name, struct nl_job_history *ret) {
     *ret = (struct nl_job_history){0};
-    ret->known = fetch_runs_and_tasks(cli, name, ret) && merge_starts(name, ret);
+    ret->known = fetch_runs_and_tasks(cli, name, ret) && merge_starts(ret);
     ret->n = ret->known ? ret->n : 0;
 }
 
@@ -86,16 +75,6 @@ void nl_job_history_close(struct nl_job_history *history) {
     free(history->starts);
     nl_rpc_message_free(history->runs);
     nl_rpc_message_free(history->tasks);
-}
-
-const char *nl_job_history_find_later(const struct nl_job_history *history,
-                                      const Nodelink__V1__Run *run) {
-    for (size_t i = 0; i < history->n && history->starts[i].created_ms > run->created_ms; i++) {
-        if (!history->starts[i].is_retry) {
-            return history->starts[i].id;
-        }
-    }
-    return NULL;
 }
 
 void nl_job_history_add_cell(const struct nl_job_history *history, const char *job,

@@ -9,7 +9,7 @@
 struct nl_job_history {
     struct nl_job_start *starts;  // newest first
     size_t n;
-    bool known;  // false if the request failed, or the node is too old
+    bool known;  // false if the request failed
     ProtobufCMessage *runs, *tasks;
 };
 
@@ -23,9 +23,5 @@ void nl_job_history_add_cell(const struct nl_job_history *history, const char *j
                              struct nl_table *table);
 // Prints an empty line and a table of the starts, if there are any.
 void nl_job_history_print(const struct nl_job_history *history);
-
-// Returns the ID of the newest run or task after `run` that is not a retry, or NULL. Borrowed.
-const char *nl_job_history_find_later(const struct nl_job_history *history,
-                                      const Nodelink__V1__Run *run);
 
 #endif

@@ -25,7 +25,6 @@ struct listing {
     const struct nl_task_search *search;
     uint64_t left;
     bool more;  // a task matched after the limit was reached
-    const Nodelink__V1__ListTasksRequest *request;
     // The client applies these filters itself, because a node cannot filter by several agents or by
     // alternative values of one label.
     struct nl_selector *choose;  // owned; or NULL
@@ -43,10 +42,7 @@ static bool matches_client_filter(struct listing *to, const Nodelink__V1__Task *
     }
     const struct nl_selector_agent asked = {
         .id = spec->agent_id, .labels = spec->labels, .n_labels = spec->n_labels};
-    // Check the labels here too, because older nodes ignore the label filter.
-    return to->choose != NULL ? nl_selector_takes(to->choose, &asked)
-                              : nl_labels_match(spec->labels, spec->n_labels, to->request->labels,
-                                                to->request->n_labels);
+    return to->choose == NULL || nl_selector_takes(to->choose, &asked);
 }
 
 // Passes the page's matching tasks to the callback. Returns false if out of memory.
@@ -127,9 +123,7 @@ static int filter_labels_locally(struct listing *to, Nodelink__V1__ListTasksRequ
 static int list_matching_tasks(struct nl_cli *cli, Nodelink__V1__ListTasksRequest *request,
                                const struct nl_task_search *search,
                                const struct nl_labels *labels) {
-    struct listing to = {.search = search,
-                         .left = search->limit > 0 ? search->limit : UINT64_MAX,
-                         .request = request};
+    struct listing to = {.search = search, .left = search->limit > 0 ? search->limit : UINT64_MAX};
     int rc = NL_EXIT_OK;
     if (nl_selector_is_expression(request->agent_id)) {
         const struct nl_wanted wanted = {

@@ -17,7 +17,6 @@ enum {
     IDS_MAX = 100000,
     UNDER_WAY_MAX = 64,
     ERRORS_SHOWN_MAX = 10,
-    FILTERS_VERSION = 15,  // the first feature version that nodes report
 };
 
 struct options {
@@ -291,23 +290,6 @@ static bool take_page(void *user, Nodelink__V1__Task *const *tasks, size_t n,
     return ok && !b->table.failed;
 }
 
-// An old node ignores these filters, and would list every task.
-static int check_nodes(const struct nl_cli *cli, const struct nl_task_filter *f) {
-    if (f->since == NULL && f->until == NULL && f->by == NULL && f->command == NULL &&
-        f->run == NULL) {
-        return NL_EXIT_OK;
-    }
-    int rc = NL_EXIT_OK;
-    const Nodelink__V1__WhoAmIReply *reply =
-        nl_cli_whoami(cli, "check the version of the cluster", &rc);
-    if (reply != NULL && reply->feature_version < FILTERS_VERSION) {
-        rc = nl_cli_error(cli, "FAILED_PRECONDITION",
-                          "use only --agent, --state and --label, or upgrade all nodes",
-                          "some nodes may be too old for these filters; nothing was cancelled");
-    }
-    return rc;
-}
-
 // Reports a mistyped agent or run. Call it only if nothing matched, because tasks can outlive both.
 static int check_names(struct nl_cli *cli, const struct nl_task_filter *f) {
     int rc = NL_EXIT_OK;
@@ -333,8 +315,7 @@ static int cancel_matching(struct nl_cli *cli, struct batch *b) {
                                           .only_open = true,
                                           .each = take_page,
                                           .user = b};
-    int rc = check_nodes(cli, &o->filter);
-    rc = rc == NL_EXIT_OK ? nl_task_search(cli, &search) : rc;
+    int rc = nl_task_search(cli, &search);
     if (rc == NL_EXIT_OK && b->matched == 0) {
         rc = check_names(cli, &o->filter);
     }

@@ -135,11 +135,6 @@ static void write_labelled(struct session *s, enum nl_stream stream, const uint8
     }
 }
 
-static void on_task(void *user, const Nodelink__V1__Task *task) {
-    (void)user;
-    (void)task;
-}
-
 static void on_wait(void *user, Nodelink__V1__WaitKind kind, const char *line) {
     const struct session *s = user;
     (void)kind;
@@ -307,7 +302,6 @@ static void on_end(void *user, const struct nl_client_error *error,
 }
 
 static const struct nl_follow_events EVENTS = {
-    .on_task = on_task,
     .on_wait = on_wait,
     .on_output = on_output,
     .on_gap = on_gap,

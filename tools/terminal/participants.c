@@ -30,8 +30,7 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     (void)call;
     struct question *q = user;
     Nodelink__V1__InputTaken *taken = (void *)message;
-    // Keep only an answer that lists the attached clients. An older agent omits the list or rejects
-    // the call.
+    // Keep only an answer that lists the attached clients.
     if (taken->others != NULL && *q->answer == NULL) {
         *q->answer = taken;
     } else {

@@ -57,8 +57,7 @@ struct nl_typing {
     uint64_t output_limit;
     enum nl_rpc_code refusal;
     bool output_limit_due;
-    // True if the agent supports output limits. An older agent would treat a limit as a keystroke.
-    bool backpressure;
+    bool backpressure;  // the task has a terminal, whose output the agent can limit
 };
 
 // ---- end -------------------------------------------------------------------
@@ -333,11 +332,6 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     enum nl_retry retry =
         nl_client_stream_failed(t->client, call, status, t->address, t->token_version, &error);
     if (retry == NL_RETRY_STOP) {
-        if (status->code == NL_RPC_UNIMPLEMENTED) {
-            snprintf(error.text, sizeof error.text,
-                     "the node at %s does not support standard input for tasks; upgrade it",
-                     t->address);
-        }
         t->refusal = t->heard ? NL_RPC_OK : status->code;
         close_input(t, error.text);
         return;

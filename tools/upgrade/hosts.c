@@ -25,7 +25,7 @@ int nl_upgrade_skip(void *user, const char *id) {
 int nl_upgrade_skip_if_unavailable(void *user, const Nodelink__V1__Agent *agent) {
     bool available = agent->connection == NODELINK__V1__AGENT_CONNECTION__AGENT_CONNECTED &&
                      agent->paused[0] == '\0';
-    // A released agent, after a downgrade, could not fall back to the proven settings.
+    // An agent older than 0.5.0, after a downgrade, could not fall back to the proven settings.
     if (agent->facts != NULL &&
         nl_facts_config_problem(agent->facts->config_error) == NL_CONFIG_FAILING) {
         available = false;

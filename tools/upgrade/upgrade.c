@@ -17,8 +17,6 @@
 #include "tools/run/batches.h"
 #include "tools/upgrade/hosts.h"
 
-// The agent's systemd unit creates the parent directory, which only root can enter.
-#define HOST_DIR "/var/lib/nodelink-agent/upgrade/"
 #define SCRIPT "upgrade.sh"
 
 static const unsigned char SCRIPT_TEXT[] = {
@@ -46,13 +44,7 @@ static const struct nl_arg ARGS[] = {
     {"all", 0, NL_ARG_BOOL, NL_RUN_OPTION(all), NULL, NULL, "Upgrade every agent"},
     NL_HOSTS_FROM_ARG(struct nl_run_options),
     NL_RUN_DRY_RUN_ARG,
-    {"batch", 0, NL_ARG_STRING, NL_RUN_OPTION(batch), "LIST", "1,10%",
-     "Batch sizes; the last one repeats"},
-    {"pause", 0, NL_ARG_STRING, NL_RUN_OPTION(pause), "DURATION", NULL,
-     "Wait this long between batches. The value 'ask' waits until you run 'nodelink run resume "
-     "RUN'"},
-    {"stop-after", 0, NL_ARG_STRING, NL_RUN_OPTION(stop_after), "N or P%", "1",
-     "After this many hosts have failed, do not start on any further host"},
+    NL_ROLLOUT_FLAGS(NL_ROLLOUT_OF_UPGRADE)  // ends with a comma
     {"restore-after", 0, NL_ARG_DURATION, offsetof(struct options, restore_ms), "DURATION", "2m",
      "A host restores its old agent if the new one has not connected after this long"},
     NL_RUN_PATIENCE_ARG,
@@ -107,13 +99,15 @@ static int read_package(const struct nl_cli *cli, const char *path, struct packa
 static int copy_files(struct nl_cli *cli, char *paths[2], const struct nl_selected *chosen,
                       uint64_t patience_ms, struct nl_upgrade_skipped *skipped) {
     // An agent without root cannot set the owner, so it is skipped instead of stopping the rollout.
-    const struct nl_copy_options options = {
-        .owner = "0", .parallel = COPY_PARALLEL, .patience_ms = patience_ms};
+    const struct nl_copy_options options = {.owner = "0",
+                                            .run.parallel = COPY_PARALLEL,
+                                            .parallel = COPY_PARALLEL,
+                                            .patience_ms = patience_ms};
     const struct nl_copy copy = {.options = &options,
                                  .put = true,
                                  .paths = paths,
                                  .n_paths = 2,
-                                 .target = HOST_DIR,
+                                 .target = NL_UPGRADE_DIR,
                                  .on_failure = nl_upgrade_skip,
                                  .user = skipped};
     int rc = nl_copy_to_many(cli, &copy, chosen);
@@ -154,7 +148,7 @@ static int distribute_package(struct nl_cli *cli, const struct package *package,
 }
 
 // The skipped hosts stay in the run, so that its record and the exit code include them. They come
-// last, because each of them stops the run on older nodes, or if it turns out to be reachable.
+// last, because each of them stops the run if it turns out to be reachable.
 static int upgrade_hosts(struct nl_cli *cli, const struct nl_run_plan *plan,
                          const struct package *package, struct nl_selected *chosen,
                          struct nl_upgrade_skipped *skipped) {
@@ -218,15 +212,15 @@ static int run_agent_upgrade(struct nl_cli *cli, const struct nl_operands *opera
     }
     char start[COMMAND_SIZE], confirm[COMMAND_SIZE], digest[LABEL_DIGITS + 1];
     snprintf(start, sizeof start,
-             "[ -e " HOST_DIR SCRIPT " ] && exec sh " HOST_DIR SCRIPT " start %s %s %" PRIu64
-             "; echo 'the package did not reach this host' >&2; exit 1",
+             "[ -e " NL_UPGRADE_DIR SCRIPT " ] && exec sh " NL_UPGRADE_DIR SCRIPT
+             " start %s %s %" PRIu64 "; echo 'the package did not reach this host' >&2; exit 1",
              package.name, package.sha256, o->restore_ms / 1000);
-    snprintf(confirm, sizeof confirm, "sh " HOST_DIR SCRIPT " confirm %s %s", package.name,
+    snprintf(confirm, sizeof confirm, "sh " NL_UPGRADE_DIR SCRIPT " confirm %s %s", package.name,
              package.sha256);
     struct nl_run_options rollout = o->run;
     rollout.attempts = 1;
     rollout.verify = confirm;
-    rollout.rules.verify_ms = o->restore_ms + VERIFY_EXTRA_MS;
+    rollout.verify_ms = o->restore_ms + VERIFY_EXTRA_MS;
     struct nl_run_plan plan = {.options = &rollout,
                                .spec = NODELINK__V1__TASK_SPEC__INIT,
                                .who = {.selection = operands->count > 1 ? operands->items[1] : NULL,

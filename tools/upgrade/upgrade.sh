@@ -258,6 +258,7 @@ put_back() { # NAME
 }
 
 # The file may have been edited since the agent last started, and be the cause of the failure.
+# A restored 0.4.0 agent would stay offline, because it does not undo an edit that cannot connect.
 try_last_working_config() {
     [ -e "$work/last-working.conf" ] && [ -e "$work/saved/config" ] &&
         ! cmp -s "$work/last-working.conf" "$work/saved/config" || return 1

@@ -189,10 +189,7 @@ static void store_call_error(struct nl_uploaded *g, const struct nl_client_error
         return;
     }
     g->error = *error;
-    if (error->code == NL_RPC_UNIMPLEMENTED) {
-        snprintf(g->error.text, sizeof g->error.text,
-                 "this node's version does not support copying to several agents; upgrade it");
-    } else if (error->code == NL_RPC_CANCELLED && g->source.supply.once) {
+    if (error->code == NL_RPC_CANCELLED && g->source.supply.once) {
         snprintf(g->error.text, sizeof g->error.text,
                  "the nodes that held the upload are unavailable, and standard input can't be read "
                  "again");

@@ -134,8 +134,7 @@ void nl_link_do_send_result(struct nl_link_core *core, struct nl_link_conn *conn
 }
 
 void nl_link_do_sup(struct nl_link_core *core, const Nodelink__V1__ToSupervisor *message) {
-    bool can = core->sup_up && !core->sup_too_old;
-    ProtobufCMessage *copy = can ? nl_link_clone(core, &message->base) : NULL;
+    ProtobufCMessage *copy = core->sup_up ? nl_link_clone(core, &message->base) : NULL;
     if (copy != NULL) {
         append(core, (struct nl_link_action){.type = NL_LINK_SUP_SEND,
                                              .to_sup = (Nodelink__V1__ToSupervisor *)copy});

@@ -641,33 +641,29 @@ void nl_link_conn_tick(struct nl_link_core *core) {
     }
 }
 
-static uint64_t earlier(uint64_t a, uint64_t b) {
-    return a < b ? a : b;
-}
-
 uint64_t nl_link_conn_deadline_ms(const struct nl_link_core *core) {
     const struct nl_link_conn *conns[] = {&core->main, &core->spare};
     uint64_t at = stable_at_ms(core);
     for (size_t i = 0; i < 2; i++) {
         if (conns[i]->deadline_ms != 0) {
-            at = earlier(at, conns[i]->deadline_ms);
+            at = min_u64(at, conns[i]->deadline_ms);
         }
         if (conns[i]->state == NL_LINK_UP || nl_link_silence_opens(conns[i])) {
-            at = earlier(at, conns[i]->ping_at_ms);
+            at = min_u64(at, conns[i]->ping_at_ms);
         }
     }
     if (owes_hello(core, &core->main)) {
-        at = earlier(at, core->main.hello_by_ms);
+        at = min_u64(at, core->main.hello_by_ms);
     }
     for (size_t i = 0; i < NL_LINK_RIVALS_MAX; i++) {
         if (core->rivals[i].deadline_ms != 0) {
-            at = earlier(at, core->rivals[i].deadline_ms);
+            at = min_u64(at, core->rivals[i].deadline_ms);
         }
     }
     if (core->look_at_ms != 0) {
-        at = earlier(at, core->look_at_ms);
+        at = min_u64(at, core->look_at_ms);
     }
-    return wanted((struct nl_link_core *)core) == NULL ? at : earlier(at, core->retry_at_ms);
+    return wanted((struct nl_link_core *)core) == NULL ? at : min_u64(at, core->retry_at_ms);
 }
 
 // ---- events ----------------------------------------------------------------

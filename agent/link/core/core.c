@@ -268,7 +268,7 @@ static void stop(struct nl_link_core *core, bool kill_tasks) {
     bool again = core->stopping;
     core->stopping = true;
     nl_link_sup_stop(core, kill_tasks);
-    if (kill_tasks && !again && core->sup_up && !core->sup_too_old) {
+    if (kill_tasks && !again && core->sup_up) {
         core->stop_at_ms = core->now_ms + core->options.kill_wait_ms;
     } else {
         leave(core);
@@ -410,28 +410,24 @@ int nl_link_core_step(struct nl_link_core *core, uint64_t now_ms, const struct n
     return NL_OK;
 }
 
-static uint64_t earlier(uint64_t a, uint64_t b) {
-    return a < b ? a : b;
-}
-
 uint64_t nl_link_core_deadline_ms(const struct nl_link_core *core) {
-    uint64_t at = earlier(nl_link_conn_deadline_ms(core), nl_link_standby_deadline_ms(core));
+    uint64_t at = min_u64(nl_link_conn_deadline_ms(core), nl_link_standby_deadline_ms(core));
     if (core->exited) {
         return UINT64_MAX;
     }
-    at = earlier(at, nl_link_trial_deadline_ms(core));
+    at = min_u64(at, nl_link_trial_deadline_ms(core));
     if (core->housekeep_ms != 0) {
-        at = earlier(at, core->housekeep_ms);
+        at = min_u64(at, core->housekeep_ms);
     }
-    at = earlier(at, earlier(core->attach_by_ms, core->sup_back_by_ms));
-    at = earlier(at, core->sup_word_by_ms);
+    at = min_u64(at, min_u64(core->attach_by_ms, core->sup_back_by_ms));
+    at = min_u64(at, core->sup_word_by_ms);
     if (core->starts_due_ms != 0) {
-        at = earlier(at, core->starts_due_ms);
+        at = min_u64(at, core->starts_due_ms);
     }
     if (is_shutting_down(core)) {
-        at = earlier(at, core->shutdown_by_ms);
+        at = min_u64(at, core->shutdown_by_ms);
     }
-    return core->stopping ? earlier(at, core->stop_at_ms) : at;
+    return core->stopping ? min_u64(at, core->stop_at_ms) : at;
 }
 
 const struct nl_link_servers *nl_link_core_servers(const struct nl_link_core *core) {

@@ -9,10 +9,6 @@
 // A new link process knows neither the grace period nor when the outage began.
 enum { AFTER_START_MS = 600000 };
 
-static uint64_t max_u64(uint64_t a, uint64_t b) {
-    return a > b ? a : b;
-}
-
 void nl_link_grace_init(struct nl_link_core *core) {
     // An agent that no cluster has welcomed has no deadline.
     core->grace.period_ms = core->epoch != 0 ? NL_LINK_GRACE_MS_DEFAULT : 0;

@@ -124,7 +124,6 @@ struct nl_link_core {
 
     bool sup_up;                 // the socket is
     bool sup_attached;           // and every SupTask of the attach has come
-    bool sup_too_old;            // it is there, but nothing can be said to it, or taken from it
     uint64_t attach_by_ms;       // until then it must be; UINT64_MAX: it is, or the socket is down
     uint64_t sup_back_by_ms;     // lost; UINT64_MAX: attached, never was, or given up
     uint64_t sup_word_by_ms;     // it was asked: by then it must say something; UINT64_MAX: not
@@ -328,6 +327,8 @@ void nl_link_accept_deferred_acks(struct nl_link_core *core);
 
 void nl_link_sup_tick(struct nl_link_core *core);  // its time limits
 void nl_link_sup_event(struct nl_link_core *core, const struct nl_link_event *event);
+// Returns false for the supervisor of an earlier release, which only finishes its work.
+bool nl_link_sup_is_supported(const struct nl_link_core *core);
 void nl_link_sup_run(struct nl_link_core *core, struct nl_link_task *task);
 void nl_link_sup_cancel(struct nl_link_core *core, struct nl_link_task *task);
 // The task of this cancel has ended: the supervisor is to end what its earlier attempts left.
@@ -394,5 +395,13 @@ void nl_link_output_drop_all(struct nl_link_core *core);
 
 void nl_link_housekeep_soon(struct nl_link_core *core);
 void nl_link_remove_task(struct nl_link_core *core, struct nl_link_task *task);
+
+static inline uint64_t min_u64(uint64_t a, uint64_t b) {
+    return a < b ? a : b;
+}
+
+static inline uint64_t max_u64(uint64_t a, uint64_t b) {
+    return a > b ? a : b;
+}
 
 #endif

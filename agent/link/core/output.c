@@ -92,9 +92,8 @@ static void finish_sub(struct nl_link_core *core, struct nl_link_sub *sub,
     }
 }
 
-// Only a reader behind an older node sees this. Other nodes replace it with NL_GAP_WITHHELD.
-static const char WITHHELD[] =
-    NL_GAP_SECRET "only its owner and administrators can read it, through nodes newer than 0.4.0";
+// The node replaces this text with NL_GAP_WITHHELD.
+static const char WITHHELD[] = NL_GAP_SECRET "only its owner and administrators can read it";
 
 static void settle(struct nl_link_core *core, struct nl_link_sub *sub) {
     enum nl_link_sub_state state = nl_link_subs_settle(&core->subs, sub);

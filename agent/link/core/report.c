@@ -55,8 +55,6 @@ static void set_text(struct body *body, const char *text) {
 
 // ---- Hello -----------------------------------------------------------------
 
-enum { ADMIN_SHELLS_SUP_VERSION = 6 };
-
 struct hello {
     Nodelink__V1__Hello message;
     Nodelink__V1__TaskRef *refs;
@@ -99,7 +97,7 @@ void nl_link_report_hello(struct nl_link_core *core, struct nl_link_conn *conn) 
         h.message.journal_id = core->journal_id;
         h.message.sealing_certificate = core->sealing_certificate;
         h.message.capacity = core->options.capacity;
-        h.message.admin_shells = core->sup_version >= ADMIN_SHELLS_SUP_VERSION;
+        h.message.admin_shells = nl_link_sup_is_supported(core);
         h.message.last_epoch = core->epoch;
         if (core->newest.epoch == core->epoch) {
             h.message.newest_task = core->newest.id;

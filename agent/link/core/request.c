@@ -108,17 +108,6 @@ static void run(struct nl_link_core *core, struct nl_link_conn *conn,
     nl_link_outage_request(core, conn, task, request);
 }
 
-// An upgrade keeps the old supervisor if that was running a task.
-static const char *secrets_problem(const struct nl_link_core *core,
-                                   const Nodelink__V1__ShellOptions *options) {
-    bool sealed = options != NULL && options->sealed_secrets.len > 0;
-    if (sealed && core->sup_attached && core->sealing_certificate[0] == '\0') {
-        return "the agent was upgraded, but its old supervisor does not support secrets; "
-               "try again after the host's running tasks have ended";
-    }
-    return NULL;
-}
-
 static const char *user_problem(const struct nl_link_core *core,
                                 const Nodelink__V1__ShellOptions *options) {
     if (options == NULL || options->as_user[0] == '\0') {
@@ -163,14 +152,12 @@ static const char *work_problem(const struct nl_link_core *core,
     if (request->task_case == NODELINK__V1__TASK_REQUEST__TASK_SHELL_EXECUTE) {
         const char *wrong = nl_link_validate_shell(request->shell_execute, request->shell_options);
         wrong = wrong == NULL ? user_problem(core, request->shell_options) : wrong;
-        wrong = wrong == NULL ? target_problem(core, request->shell_options) : wrong;
-        return wrong == NULL ? secrets_problem(core, request->shell_options) : wrong;
+        return wrong == NULL ? target_problem(core, request->shell_options) : wrong;
     }
     if (core->options.docker_off) {
         return "Docker operations are switched off on this agent (docker = off)";
     }
-    const char *wrong = nl_docker_problem(request->docker_operation);
-    return wrong == NULL ? secrets_problem(core, request->shell_options) : wrong;
+    return nl_docker_problem(request->docker_operation);
 }
 
 static void note_newest(struct nl_link_core *core, const struct nl_link_conn *conn,

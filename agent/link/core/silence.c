@@ -27,14 +27,6 @@ enum {
     OPENING_MS = 1000,     // interval of the check for a pause while a stream is opening
 };
 
-static uint64_t min_u64(uint64_t a, uint64_t b) {
-    return a < b ? a : b;
-}
-
-static uint64_t max_u64(uint64_t a, uint64_t b) {
-    return a > b ? a : b;
-}
-
 static uint64_t get_ping_step_ms(const struct nl_link_core *core) {
     unsigned n = core->silences < NL_LINK_SILENCES_MAX ? core->silences : NL_LINK_SILENCES_MAX;
     return (uint64_t)NL_LINK_STEP_MS << n;

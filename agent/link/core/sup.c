@@ -1,12 +1,10 @@
 // The supervisor: what it is told, and what it says of its tasks.
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "agent/link/core/internal.h"
 #include "agent/supervisor/client.h"
-#include "common/proto/context_env.h"
-#include "common/proto/task_features.h"
+#include "common/proto/outdated.h"
 
 // A release is worth a message when it frees so many bytes.
 enum { RELEASE_BYTES_MIN = 256 * 1024 };
@@ -41,23 +39,19 @@ static void expect_word(struct nl_link_core *core) {
     }
 }
 
-// Returns whether the command uses a label or parameter that an old supervisor would not set.
-static bool loses_context(const struct nl_link_core *core, const Nodelink__V1__SupRun *run) {
-    enum { CONTEXT_SUP_VERSION = 6 };
-    const Nodelink__V1__ShellOptions *options = run->options;
-    if (core->sup_version >= CONTEXT_SUP_VERSION || options == NULL || run->shell == NULL) {
-        return false;
+bool nl_link_sup_is_supported(const struct nl_link_core *core) {
+    return core->sup_version >= NL_SUP_PROTOCOL_SUPPORTED;
+}
+
+// Returns false if the supervisor is from an earlier release, and might ignore a part of the task.
+static bool may_pass_on(const struct nl_link_core *core, const struct nl_link_task *task) {
+    constexpr uint32_t FIRST_WITH_INPUT = 3;
+    if (nl_link_sup_is_supported(core)) {
+        return true;
     }
-    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
-    spec.cmd = run->shell->cmd;
-    spec.argv = options->argv;
-    spec.n_argv = options->n_argv;
-    for (struct nl_context_use use = {.spec = &spec}; nl_context_next_use(&use);) {
-        if (nl_env_value(options->context_env, options->n_context_env, use.name) != NULL) {
-            return true;
-        }
-    }
-    return false;
+    enum nl_task_kind kind = nl_task_kind_of_options(task->run->run->options);
+    bool can_copy = kind == NL_TASK_KIND_UPGRADE_COPY && core->sup_version >= FIRST_WITH_INPUT;
+    return !task->docker && (kind == NL_TASK_KIND_PLAIN || can_copy);
 }
 
 // Also again, to a supervisor that has never got it.
@@ -70,15 +64,10 @@ void nl_link_sup_run(struct nl_link_core *core, struct nl_link_task *task) {
                                "not started by its deadline");
         return;
     }
-    const struct nl_task_feature *missing =
-        nl_task_unsupported_by_supervisor(task->run->run->options, core->sup_version);
-    if (missing != NULL || loses_context(core, task->run->run)) {
-        char why[256];
-        snprintf(why, sizeof why,
-                 "the agent was upgraded, but its old supervisor does not support %s; "
-                 "try again after the host's running tasks have ended",
-                 missing != NULL ? missing->what : "secrets together with labels or parameters");
-        nl_link_finish_locally(core, task, NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED, why);
+    if (!may_pass_on(core, task)) {
+        nl_link_finish_locally(core, task, NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED,
+                               "the agent was upgraded, but its old supervisor accepts only plain "
+                               "commands; try again after the host's running tasks have ended");
         return;
     }
     set_limits(core, task);
@@ -122,8 +111,7 @@ void nl_link_sup_stop(struct nl_link_core *core, bool kill_tasks) {
 }
 
 bool nl_link_sup_shutdown(struct nl_link_core *core) {
-    enum { SHUTDOWN_SUP_VERSION = 7 };
-    if (!core->sup_attached || core->sup_version < SHUTDOWN_SUP_VERSION) {
+    if (!core->sup_attached || !nl_link_sup_is_supported(core)) {
         return false;
     }
     Nodelink__V1__SupShutdown shutdown = NODELINK__V1__SUP_SHUTDOWN__INIT;
@@ -204,8 +192,8 @@ void nl_link_sup_cancel(struct nl_link_core *core, struct nl_link_task *task) {
 }
 
 void nl_link_sup_clear(struct nl_link_core *core, const Nodelink__V1__TaskRequest *request) {
-    enum { CLEAR_SUP_VERSION = 6 };  // an older supervisor would take it for an ordinary cancel
-    if (!core->sup_attached || core->sup_version < CLEAR_SUP_VERSION) {
+    // An older supervisor would take it for an ordinary cancel.
+    if (!core->sup_attached || !nl_link_sup_is_supported(core)) {
         return;
     }
     Nodelink__V1__SupCancel cancel = NODELINK__V1__SUP_CANCEL__INIT;
@@ -422,26 +410,7 @@ static void replace(struct nl_link_core *core, char **field, const char *value) 
     }
 }
 
-// Its socket stays open: its end is the sign that another one may be started.
-static void too_old(struct nl_link_core *core, const Nodelink__V1__SupAttached *message) {
-    char reason[320];
-    snprintf(reason, sizeof reason,
-             "it speaks version %u of its protocol, this agent needs %u: start the agent's earlier "
-             "version again, or let the supervisor end with its tasks (kill -TERM %d), then a new "
-             "one is started",
-             message->version, NL_SUP_PROTOCOL_OLDEST, message->pid);
-    nl_link_log_conn(core, NL_LOG_ERROR,
-                     "the supervisor is too old; its tasks continue but are not reported", NULL,
-                     reason);
-    core->sup_too_old = true;
-    core->attach_by_ms = UINT64_MAX;
-}
-
 static void attached_message(struct nl_link_core *core, const Nodelink__V1__SupAttached *message) {
-    if (message->version < NL_SUP_PROTOCOL_OLDEST) {
-        too_old(core, message);
-        return;
-    }
     bool other = core->journal_id != NULL && strcmp(core->journal_id, message->journal_id) != 0;
     bool other_key = core->sealing_certificate != NULL &&
                      strcmp(core->sealing_certificate, message->sealing_certificate) != 0;
@@ -596,7 +565,7 @@ void nl_link_sup_event(struct nl_link_core *core, const struct nl_link_event *ev
     }
     if (event->type == NL_LINK_SUP_DOWN) {
         nl_link_inputs_away(core);
-        core->sup_up = core->sup_attached = core->sup_too_old = core->sup_leaving = false;
+        core->sup_up = core->sup_attached = core->sup_leaving = false;
         core->attach_by_ms = core->sup_word_by_ms = UINT64_MAX;
         core->sup_due = 0;
         if (core->sup_back_by_ms == UINT64_MAX && !core->sup_gone) {
@@ -604,7 +573,7 @@ void nl_link_sup_event(struct nl_link_core *core, const struct nl_link_event *ev
         }
         return;
     }
-    if (core->sup_too_old || core->sup_leaving) {
+    if (core->sup_leaving) {
         return;
     }
     core->sup_heard = true;

@@ -166,7 +166,6 @@ struct sup_task {
     bool no_reader;
     bool discard;      // private, and all of its output was read
     bool never_waits;  // for room: its oldest output goes, read or not
-    bool old_reader;   // a link that can't notice when what it reads goes
     bool freeing;      // SUP_DO_FREE is under way: no longer found
     bool not_started;  // the result's reason says why
     bool looking;      // STARTING: its user is being looked up, there is no process yet
@@ -223,7 +222,7 @@ enum sup_event_type {
     SUP_EV_HANG_UP,         // task: its client has left for good
     SUP_EV_OUTPUT_LIMIT,    // task, bytes: the new output_limit
     SUP_EV_FORGET,          // id, attempt
-    SUP_EV_RELEASE,         // id, attempt, offsets, flag (no_reader), old_link
+    SUP_EV_RELEASE,         // id, attempt, offsets, flag (no_reader)
     SUP_EV_STOP,            // flag: kill the tasks
     SUP_EV_SHUTDOWN,        // the host is shutting down
     SUP_EV_HOST_STATE,      // host_event: whether it is, for the tasks that wait for that answer
@@ -267,7 +266,6 @@ struct sup_event {
     bool flag;
     bool cannot_fork;  // NOT_STARTED
     enum sup_host_event host_event;
-    bool old_link;
     bool discard, acknowledged;       // RELEASE
     struct sup_output_policy policy;  // RUN
     unsigned stream;

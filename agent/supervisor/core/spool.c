@@ -69,7 +69,7 @@ static bool is_unwatched(const struct sup_core *c, const struct sup_task *t) {
 }
 
 bool sup_may_lose(const struct sup_core *c, const struct sup_task *t) {
-    return (t->never_waits && !t->old_reader) || (t->no_reader && c->limits.drop_unread) ||
+    return t->never_waits || (t->no_reader && c->limits.drop_unread) ||
            (c->limits.drop_unwatched && is_unwatched(c, t));
 }
 
@@ -344,7 +344,6 @@ void sup_on_release(struct sup_core *c, const struct sup_event *e) {
         t->reader_left_ms = c->now;
     }
     t->no_reader = e->flag;
-    t->old_reader = e->old_link && !e->flag;
     for (unsigned i = 0; i < 2; i++) {
         t->out[i].released = e->offsets[i];
     }

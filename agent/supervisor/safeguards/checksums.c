@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <linux/magic.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
 #include <time.h>
@@ -22,10 +23,6 @@ struct entry {
     uint16_t from, to;  // the part of the block that the hash covers
     uint32_t hash;
 };
-
-static size_t smaller(uint64_t a, uint64_t b) {
-    return (size_t)(a < b ? a : b);
-}
 
 // Returns the number of bytes that were read. An error counts as the end of the file.
 static size_t read_at(int fd, void *data, size_t len, uint64_t offset) {
@@ -76,7 +73,7 @@ bool sup_checksums_add(struct sup_checked_file file, uint64_t offset, const uint
         uint64_t position = sup_checksums_offset(offset);
         size_t count = 0;
         while (len > 0 && count < GROUP_BLOCKS + 1) {
-            size_t n = smaller(len, BLOCK - offset % BLOCK);
+            size_t n = MIN(len, BLOCK - offset % BLOCK);
             entries[count++] = offset % BLOCK == 0 ? make_entry(offset / BLOCK, 0, n, data)
                                                    : extend_entry(file, offset, data, n);
             offset += n;
@@ -166,7 +163,7 @@ static uint64_t find_damage(struct sup_checked_file file, uint64_t offset, size_
     read_at(file.checksums, entries, count * sizeof *entries, sup_checksums_offset(offset));
     size_t len = read_at(file.output, data, count * BLOCK, first * BLOCK);
     for (size_t i = 0; i < count; i++) {
-        size_t n = len > i * BLOCK ? smaller(len - i * BLOCK, BLOCK) : 0;
+        size_t n = len > i * BLOCK ? MIN(len - i * BLOCK, BLOCK) : 0;
         uint64_t at = i == 0 ? offset : (first + i) * BLOCK;
         if (is_damaged(file, entries[i], at, data + i * BLOCK, n)) {
             return first + i;
@@ -198,7 +195,7 @@ bool sup_checksums_verify(struct sup_checked_file file, uint64_t offset, size_t 
                           uint64_t *ret_resume) {
     const uint64_t end = offset + len;
     while (offset < end) {
-        size_t count = smaller((end - 1) / BLOCK - offset / BLOCK + 1, GROUP_BLOCKS);
+        size_t count = MIN((end - 1) / BLOCK - offset / BLOCK + 1, GROUP_BLOCKS);
         uint64_t block = find_damage(file, offset, count);
         if (block != NO_BLOCK) {
             block = find_damage(file, offset, count);  // an entry may have been read half written

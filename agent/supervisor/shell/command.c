@@ -131,11 +131,6 @@ static void add_hidden(struct sup_command *command, struct code *code, const cha
 
 // ---- shells ------------------------------------------------------------------
 
-static const char *base_name(const char *path) {
-    const char *slash = strrchr(path, '/');
-    return slash != NULL ? slash + 1 : path;
-}
-
 // `list` has a space before and after each word.
 static bool is_listed(const char *list, const char *word, size_t len) {
     for (const char *at = list + 1; *at != '\0'; at += strcspn(at, " ") + 1) {
@@ -147,7 +142,7 @@ static bool is_listed(const char *list, const char *word, size_t len) {
 }
 
 static bool has_name(const char *path, const char *names) {
-    return is_listed(names, base_name(path), strlen(base_name(path)));
+    return is_listed(names, basename(path), strlen(basename(path)));
 }
 
 static bool is_posix_shell(const char *shell) {
@@ -156,7 +151,7 @@ static bool is_posix_shell(const char *shell) {
 
 void sup_system_shell(char *out, size_t size) {
     char *path = realpath(SH, NULL);
-    snprintf(out, size, "%s", path != NULL ? base_name(path) : "");
+    snprintf(out, size, "%s", path != NULL ? basename(path) : "");
     free(path);
 }
 
@@ -266,7 +261,7 @@ void sup_script_remove(struct sup_script_prefix prefix) {
     if (dir == NULL) {
         return;
     }
-    const char *name = base_name(prefix.path);
+    const char *name = basename(prefix.path);
     for (const struct dirent *entry; (entry = readdir(dir)) != NULL;) {
         if (strncmp(entry->d_name, name, strlen(name)) == 0) {
             (void)unlinkat(dirfd(dir), entry->d_name, 0);
@@ -480,7 +475,7 @@ static void add_first_shell(struct sup_command *command, const char *shell, bool
                             struct code *code) {
     char name[256];
     bool posix = is_posix_shell(shell);
-    snprintf(name, sizeof name, "%s%s", profile ? "-" : "", base_name(shell));
+    snprintf(name, sizeof name, "%s%s", profile ? "-" : "", basename(shell));
     sup_words_add(&command->argv, shell);
     sup_words_add(&command->argv, name);
     sup_words_add(&command->argv, "-c");

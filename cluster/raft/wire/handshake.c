@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "common/base/buf.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 
@@ -9,20 +10,6 @@ static const char magic[8] = {'n', 'l', 'r', 'a', 'f', 't', '1', '\n'};
 static const char by_id[8] = {'n', 'l', 'r', 'a', 'f', 't', '2', '\n'};
 static const char has_directory[8] = {'n', 'l', 'd', 'i', 'r', 'i', 'd', '\n'};
 static const char ready[NL_HS_READY_LEN] = {'n', 'l', 'r', 'e', 'a', 'd', 'y', '\n'};
-
-static void put_u64(uint8_t *at, uint64_t v) {
-    for (int i = 0; i < 8; i++) {
-        at[i] = (uint8_t)(v >> (8 * i));
-    }
-}
-
-static uint64_t get_u64(const uint8_t *at) {
-    uint64_t v = 0;
-    for (int i = 0; i < 8; i++) {
-        v |= (uint64_t)at[i] << (8 * i);
-    }
-    return v;
-}
 
 // Hashing each text first makes every field of the transcript of fixed length, and the binding is
 // the last: no two different inputs give the same bytes.
@@ -38,8 +25,8 @@ static void mac(const struct nl_handshake *hs, const char *direction, uint8_t ou
     at = put_text(at, hs->cluster_name);
     at = put_text(at, hs->by_id ? "" : hs->client_address);
     at = put_text(at, hs->by_id ? "" : hs->server_address);
-    put_u64(at, hs->client_id);
-    put_u64(at + 8, hs->server_id);
+    nl_put_little_endian(at, hs->client_id, 8);
+    nl_put_little_endian(at + 8, hs->server_id, 8);
     memcpy(at + 16, hs->client_nonce, NL_HS_NONCE_LEN);
     memcpy(at + 16 + NL_HS_NONCE_LEN, hs->server_nonce, NL_HS_NONCE_LEN);
     if (hs->binding != NULL) {
@@ -53,19 +40,19 @@ static void make_nonce(const struct nl_handshake *hs, uint8_t out[NL_HS_NONCE_LE
     nl_random_bytes(out, NL_HS_NONCE_LEN);
     if (hs->directory != 0) {
         memcpy(out, has_directory, 8);
-        put_u64(out + 8, hs->directory);
+        nl_put_little_endian(out + 8, hs->directory, 8);
     }
 }
 
 uint64_t nl_hs_directory(const uint8_t nonce[NL_HS_NONCE_LEN]) {
-    return memcmp(nonce, has_directory, 8) == 0 ? get_u64(nonce + 8) : 0;
+    return memcmp(nonce, has_directory, 8) == 0 ? nl_get_little_endian(nonce + 8, 8) : 0;
 }
 
 void nl_hs_make_hello(struct nl_handshake *hs, uint8_t out[NL_HS_HELLO_LEN]) {
     make_nonce(hs, hs->client_nonce);
     memcpy(out, hs->by_id ? by_id : magic, 8);
-    put_u64(out + 8, hs->client_id);
-    put_u64(out + 16, hs->server_id);
+    nl_put_little_endian(out + 8, hs->client_id, 8);
+    nl_put_little_endian(out + 16, hs->server_id, 8);
     put_text(out + 24, hs->cluster_name);
     memcpy(out + 56, hs->client_nonce, NL_HS_NONCE_LEN);
 }
@@ -81,8 +68,8 @@ int nl_hs_read_hello(struct nl_handshake *hs, const uint8_t in[NL_HS_HELLO_LEN],
     if (memcmp(in + 24, name, sizeof name) != 0) {
         return NL_EPERM;
     }
-    *ret_client = get_u64(in + 8);
-    *ret_server = get_u64(in + 16);
+    *ret_client = nl_get_little_endian(in + 8, 8);
+    *ret_server = nl_get_little_endian(in + 16, 8);
     memcpy(hs->client_nonce, in + 56, NL_HS_NONCE_LEN);
     return NL_OK;
 }

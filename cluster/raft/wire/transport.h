@@ -55,7 +55,7 @@ void nl_transport_abandon(struct nl_transport *transport, void (*done)(void *use
 // As nl_raft_reload_tls.
 int nl_transport_reload_tls(struct nl_transport *transport, char *error_text, size_t error_size);
 // Whom it talks to from now on; copied. by_id: this node proves ids to the others, and asks for
-// that; else addresses, too, as nodes of earlier versions do. NL_ENOMEM.
+// that; otherwise it proves the configured addresses too. NL_ENOMEM.
 int nl_transport_set_members(struct nl_transport *transport, const struct nl_raft_member *members,
                              size_t n, bool by_id);
 // How long what is sent to that member now takes to get there and be acknowledged, as of the last

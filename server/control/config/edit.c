@@ -7,7 +7,6 @@
 #include "cluster/state/draft.h"
 #include "cluster/state/edits.h"
 #include "common/base/err.h"
-#include "common/proto/definition_version.h"
 #include "common/proto/messages.h"
 #include "common/proto/revision.h"
 #include "server/auth/auth.h"
@@ -284,12 +283,6 @@ struct nl_control_op *nl_edit_begin(struct nl_control_op *op, Header *header,
 void nl_edit_write(struct nl_control_op *write, const Command *command) {
     struct edit *edit = write->kept;
     Command guarded = *command;
-    struct nl_needed_feature needed = nl_command_needs(command);
-    if (!nl_control_all_know(write, needed.version, needed.what)) {
-        return;
-    }
-    if (nl_cluster_rules(write->control->server->cluster, NULL) >= NL_STATE_RULES_PLANS) {
-        guarded.if_revision = edit->revision;
-    }
+    guarded.if_revision = edit->revision;
     nl_control_write(write, &guarded);
 }

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/proto/labels.h"
 #include "common/term/columns.h"
 #include "server/control/config/impact.h"
@@ -17,12 +18,7 @@ struct texts {
 #define TEXTS(message, field) ((struct texts){(message)->field, (message)->n_##field})
 
 static bool list_contains(struct texts list, const char *text) {
-    for (size_t i = 0; i < list.n; i++) {
-        if (strcmp(list.items[i], text) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return nl_text_is_among(text, list.items, list.n);
 }
 
 static bool contains_all(struct texts list, struct texts wanted) {

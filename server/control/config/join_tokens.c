@@ -91,10 +91,7 @@ void nl_control_create_join_token(struct nl_control_op *op) {
                            "30 days");
         return;
     }
-    if (!nl_control_all_know(op, NL_STATE_RULES_JOIN, "join tokens") ||
-        (request->ephemeral_ms != 0 &&
-         !nl_control_all_know(op, NL_STATE_RULES_PLANS, "ephemeral join tokens")) ||
-        !nl_control_new_pinned_secret(op, "join token", "hosts", &parts)) {
+    if (!nl_control_new_pinned_secret(op, "join token", "hosts", &parts)) {
         return;
     }
     nl_join_token_text(&parts, op->text);
@@ -162,8 +159,7 @@ static void on_join_token_revoked(struct nl_control_op *op, struct nl_outcome ou
 
 void nl_control_revoke_join_token(struct nl_control_op *op) {
     Nodelink__V1__RevokeJoinTokenRequest *request = (void *)op->request;
-    if (!nl_control_id_ok(op, "id", request->id) ||
-        !nl_control_all_know(op, NL_STATE_RULES_JOIN, "join tokens")) {
+    if (!nl_control_id_ok(op, "id", request->id)) {
         return;
     }
     op->what = "the join token";

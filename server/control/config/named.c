@@ -9,7 +9,6 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/proto/messages.h"
-#include "common/proto/plan.h"
 #include "server/auth/auth.h"
 #include "server/control/config/edit.h"
 #include "server/control/config/prepare.h"
@@ -22,13 +21,6 @@ enum { TURN_MS = 5 };
 
 typedef Nodelink__V1__JobSet Job;
 typedef Nodelink__V1__GroupSet Group;
-
-static void propose_if_supported(struct nl_control_op *op, struct nl_prepared *prepared,
-                                 const char *what) {
-    if (nl_control_all_know(op, NL_STATE_RULES_HOSTS, what)) {
-        nl_edit_write(op, prepared->command);
-    }
-}
 
 // ---- set: jobs ---------------------------------------------------------------
 
@@ -72,11 +64,7 @@ static void prepare_and_set_job(struct nl_control_op *op, Nodelink__V1__ReplyHea
     }
     if (write != NULL) {
         nl_control_op_name(write, "job %s", request->job->name);
-        const Nodelink__V1__RunPlan *rules = prepared.command->job_set->rollout;
-        if (rules == NULL || nl_control_all_know(write, nl_job_rules_version(rules),
-                                                 "rollout rules in saved jobs")) {
-            propose_if_supported(write, &prepared, "saved jobs");
-        }
+        nl_edit_write(write, prepared.command);
     }
     nl_prepared_close(&prepared);
 }
@@ -114,7 +102,7 @@ static void prepare_and_set_group(struct nl_control_op *op, Nodelink__V1__ReplyH
     }
     if (write != NULL) {
         nl_control_op_name(write, "group %s", request->group->name);
-        propose_if_supported(write, &prepared, "groups");
+        nl_edit_write(write, prepared.command);
     }
     nl_prepared_close(&prepared);
 }

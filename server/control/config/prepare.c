@@ -165,7 +165,7 @@ static bool keep_secrets(Spec *spec, const Spec *old, bool of_job, struct nl_pro
 }
 
 static bool keep_script(Spec *spec, const Spec *old, bool of_job, struct nl_problem *problem) {
-    // Released clients drop `input` when they edit a job, and the script would never arrive.
+    // A request may omit `input`, but the stored script would then never arrive.
     if (of_job && old != NULL && old->upload[0] != '\0' &&
         string_lists_equal(spec->argv, spec->n_argv, old->argv, old->n_argv)) {
         spec->input = true;

@@ -358,12 +358,8 @@ static bool is_schedule_unchanged(const struct setting *s) {
 }
 
 // Chooses the command's pause action. A paused schedule resumes only if the request asks for that.
-// A schedule that a restore put on hold always gets KEEP before feature version 16, because any
-// other action would release the hold.
 static Nodelink__V1__ScheduleSet__Pause choose_pause_action(const struct setting *s) {
-    bool paused = s->old != NULL && s->old->paused && nl_state_is_safe(s->state);
-    if (paused && (s->request->pause == PAUSE(IF_UNCHANGED) ||
-                   (s->old->held && !nl_state_has_plans(s->state)))) {
+    if (s->old != NULL && s->old->paused && s->request->pause == PAUSE(IF_UNCHANGED)) {
         return PAUSE(KEEP);
     }
     return s->request->pause;
@@ -538,10 +534,8 @@ static bool complete_schedule(struct setting *s) {
     s->plan = s->rollout.made.plan;
     s->plan.request = NULL;
     s->schedule.plan = &s->plan;
-    s->schedule.deferred_defaults = nl_state_has(s->state, NL_FEATURE_RUN_REQUESTS) ||
-                                    (s->plan.spec->job[0] != '\0' && nl_state_has_plans(s->state));
-    if (s->rollout.made.check.agent_id[0] == '\0' &&
-        (s->asked.plan.check == NULL || nl_state_has(s->state, NL_FEATURE_RUN_REQUESTS))) {
+    s->schedule.deferred_defaults = true;
+    if (s->rollout.made.check.agent_id[0] == '\0') {
         // The agent of the check is chosen at each due time, and validate_agents tries that.
         s->plan.check = NULL;
     }
@@ -675,15 +669,14 @@ static bool validate_notify_settings(const struct setting *s) {
 // files and exports still contain such schedules, so the cluster stores them as finished.
 static bool is_past_one_time_schedule(const struct setting *s) {
     uint64_t at_ms = s->request->schedule->at_ms;
-    return s->ret->host_sets != NULL && s->old == NULL && at_ms != 0 && at_ms <= s->now_ms &&
-           nl_state_has_plans(s->state);
+    return s->ret->host_sets != NULL && s->old == NULL && at_ms != 0 && at_ms <= s->now_ms;
 }
 
 // Returns whether the request changes a finished one-time schedule, which then stays finished.
 static bool keeps_finished_time(const struct setting *s) {
     uint64_t at_ms = s->request->schedule->at_ms;
     return s->old != NULL && nl_schedule_is_over(s->old) && at_ms != 0 && at_ms <= s->now_ms &&
-           at_ms == s->old->schedule->at_ms && nl_state_has_plans(s->state);
+           at_ms == s->old->schedule->at_ms;
 }
 
 // Steps are planned only when a run starts, so their rules are read from their jobs here.

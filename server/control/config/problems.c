@@ -17,7 +17,6 @@
 #include "common/base/failpoint.h"
 #include "common/base/text.h"
 #include "common/json/definition.h"
-#include "common/proto/definition_version.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/proto/runs.h"
@@ -258,14 +257,6 @@ static bool prepare_removal(const struct nl_trial *t,
            nl_prepared_set(ret, NULL, &command);
 }
 
-static bool all_nodes_support(const struct nl_trial *t, struct nl_needed_feature needed,
-                              struct nl_problem *problem) {
-    return nl_cluster_rules(t->op->control->server->cluster, NULL) >= needed.version ||
-           nl_problem_set(problem, NL_RPC_FAILED_PRECONDITION, NULL,
-                          "not every node supports %s; upgrade all nodes, then try again",
-                          needed.what);
-}
-
 static bool prepare_change(const struct nl_trial *t, const Change *c, struct nl_prepared *ret) {
     const struct nl_who *who = &t->op->who;
     char why[NL_ACCESS_WHY];
@@ -275,9 +266,6 @@ static bool prepare_change(const struct nl_trial *t, const Change *c, struct nl_
     if (requests != 1) {
         return nl_problem_set(&ret->problem, NL_RPC_INVALID_ARGUMENT, NULL,
                               "a change must contain exactly one request that this node knows");
-    }
-    if (!all_nodes_support(t, nl_change_needs(c), &ret->problem)) {
-        return false;
     }
     if (c->schedule != NULL) {
         uint64_t now_ms = nl_cluster_wall_ms(t->op->control->server->cluster);
@@ -388,9 +376,6 @@ static int try_change(struct nl_trial *t, const Change *c) {
     if (prepared.again) {
         nl_prepared_close(&prepared);
         return 1;
-    }
-    if (ok && prepared.command != NULL) {
-        ok = all_nodes_support(t, nl_command_needs(prepared.command), &prepared.problem);
     }
     if (ok && prepared.command != NULL && t->op->control->server->settings->strict) {
         ok = nl_check_for_mistakes(t->state, prepared.command, true,
@@ -812,13 +797,7 @@ static void continue_check_changes(struct nl_control_op *op, Nodelink__V1__Reply
 }
 
 static void continue_apply_changes(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
-    uint64_t oldest = 0;
-    if (nl_cluster_rules(op->control->server->cluster, &oldest) >= NL_STATE_RULES_PLANS) {
-        run_trial_slice(op, header, true);
-    } else {
-        nl_control_fail(op->call, NL_RPC_UNIMPLEMENTED,
-                        "failed: not all nodes can apply changes at once; upgrade them");
-    }
+    run_trial_slice(op, header, true);
 }
 
 void nl_control_apply_changes(struct nl_control_op *op) {
@@ -831,10 +810,7 @@ void nl_control_list_problems(struct nl_control_op *op) {
     const Nodelink__V1__ListChangeProblemsRequest *request = (const void *)op->request;
     op->what = "the changes";
     op->is_scan = true;
-    // The check uses this node's feature version, so every node must support that version.
-    if (nl_control_all_know(op, NL_STATE_RULES_SAFE, "configuration files")) {
-        nl_control_read(op, request->read, continue_check_changes);
-    }
+    nl_control_read(op, request->read, continue_check_changes);
 }
 
 // ---- a request that sets one object ------------------------------------------

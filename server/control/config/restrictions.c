@@ -43,24 +43,18 @@ static bool check_restriction_kept(bool had, bool has, bool confirmed, const str
 
 // ---- roles -------------------------------------------------------------------
 
-static bool list_contains(char *const *texts, size_t n, const char *text) {
-    while (n > 0 && strcmp(texts[n - 1], text) != 0) {
-        n--;
-    }
-    return n > 0;
-}
-
 bool nl_role_has_verb(const Role *role, const char *verb) {
-    return list_contains(role->verbs, role->n_verbs, verb);
+    return nl_text_is_among(verb, role->verbs, role->n_verbs);
 }
 
 // Checks that a role does not accidentally gain permission to forward ports to loopback. An empty
 // list of forward targets allows loopback, so a request that wants this must name it explicitly.
 static bool check_forward_targets_kept(const Role *old, const Role *role,
                                        struct nl_problem *problem) {
-    bool had_loopback = old->n_forward_targets == 0 ||
-                        list_contains(old->forward_targets, old->n_forward_targets, "loopback") ||
-                        list_contains(old->forward_targets, old->n_forward_targets, "*");
+    bool had_loopback =
+        old->n_forward_targets == 0 ||
+        nl_text_is_among("loopback", old->forward_targets, old->n_forward_targets) ||
+        nl_text_is_among("*", old->forward_targets, old->n_forward_targets);
     return had_loopback || role->n_forward_targets > 0 || !nl_role_has_verb(role, "forward") ||
            nl_problem_set(problem, NL_RPC_FAILED_PRECONDITION, NULL,
                           "without forward targets, it would allow all loopback ports; if you want "

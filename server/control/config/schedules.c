@@ -103,26 +103,6 @@ static void on_schedule_written(struct nl_control_op *op, struct nl_outcome outc
     }
 }
 
-// Returns whether all nodes support the command. If not, ends the operation.
-static bool all_nodes_support(struct nl_control_op *op, const Nodelink__V1__Command *command) {
-    if (command->body_case != NODELINK__V1__COMMAND__BODY_SCHEDULE_SET) {
-        return true;
-    }
-    const Nodelink__V1__Schedule *schedule = command->schedule_set->schedule;
-    int32_t offset_s = 0;
-    bool extended =
-        command->schedule_set->pause != NODELINK__V1__SCHEDULE_SET__PAUSE__IF_UNCHANGED ||
-        schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__SKIP_HOST ||
-        schedule->plan->spec->upload[0] != '\0' ||
-        (nl_timezone_offset(schedule->timezone, &offset_s) == NL_OK && offset_s != 0);
-    return nl_control_all_know(op, NL_STATE_RULES_RUNS, "schedules") &&
-           (schedule->at_ms == 0 ||
-            nl_control_all_know(op, NL_STATE_RULES_HOSTS, "schedules for one time")) &&
-           (!nl_schedule_is_trigger(schedule) ||
-            nl_control_all_know(op, NL_STATE_RULES_PLANS, "schedules for join and boot")) &&
-           nl_run_all_know(op, schedule->plan, extended);
-}
-
 static void propose_set_schedule(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
                                  struct nl_prepared *prepared) {
     const Nodelink__V1__SetScheduleRequest *request = (const void *)op->request;
@@ -133,8 +113,10 @@ static void propose_set_schedule(struct nl_control_op *op, Nodelink__V1__ReplyHe
     write->user = op->user;
     memcpy(write->role, prepared->role, sizeof write->role);
     nl_control_op_name(write, "schedule %s", request->schedule->name);
-    if (all_nodes_support(write, prepared->command)) {
-        nl_edit_write(write, prepared->command);
+    const Nodelink__V1__Command *command = prepared->command;
+    if (command->body_case != NODELINK__V1__COMMAND__BODY_SCHEDULE_SET ||
+        nl_run_takes_secrets(write, command->schedule_set->schedule->plan)) {
+        nl_edit_write(write, command);
     }
 }
 

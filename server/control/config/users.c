@@ -359,13 +359,6 @@ static int count_changes(const Nodelink__V1__ChangeAccessRequest *request) {
            (request->link_user != NULL);
 }
 
-// Whether the request gives roles to a user or group of one of jwt-other-issuers.
-static bool grants_to_other_issuer(const Nodelink__V1__ChangeAccessRequest *request) {
-    const Nodelink__V1__GroupMapping *mapping = request->set_mapping;
-    return (request->set_user != NULL && nl_name_issuer_len(request->set_user->name) > 0) ||
-           (mapping != NULL && mapping->n_roles > 0 && nl_name_issuer_len(mapping->group) > 0);
-}
-
 bool nl_prepare_access(const struct nl_state *state,
                        const Nodelink__V1__ChangeAccessRequest *request, struct nl_prepared *ret) {
     Nodelink__V1__UserSet user_set = NODELINK__V1__USER_SET__INIT;
@@ -377,16 +370,6 @@ bool nl_prepare_access(const struct nl_state *state,
     if (count_changes(request) != 1) {
         return nl_problem_set(&ret->problem, NL_RPC_INVALID_ARGUMENT, NULL,
                               "the request must contain exactly one change");
-    }
-    if (request->restore_sso && !nl_state_links_users(state)) {
-        return nl_problem_set(&ret->problem, NL_RPC_FAILED_PRECONDITION, NULL,
-                              "not all nodes can create a single sign-on user; upgrade them");
-    }
-    // An older node would let the single sign-on provider claim such a name.
-    if (grants_to_other_issuer(request) && !nl_state_has(state, NL_FEATURE_ISSUER_MAPPINGS)) {
-        return nl_problem_set(&ret->problem, NL_RPC_FAILED_PRECONDITION, NULL,
-                              "failed: not all nodes support names of the form ISSUER#NAME; "
-                              "upgrade them");
     }
     if (request->set_user != NULL) {
         user.name = request->set_user->name;  // clients may not set the other fields
@@ -438,28 +421,6 @@ static void set_operation_name(struct nl_control_op *op,
     }
 }
 
-// Returns whether all nodes support the change. If not, ends the operation.
-static bool all_nodes_support(struct nl_control_op *op,
-                              const Nodelink__V1__ChangeAccessRequest *request) {
-    const Nodelink__V1__Role *role = request->set_role;
-    if (request->link_user != NULL) {
-        return nl_control_all_know(op, NL_STATE_RULES_PLANS, "linked identities");
-    }
-    if (request->set_mapping != NULL) {
-        return nl_control_all_know(op, NL_STATE_RULES_SAFE, "group mappings");
-    }
-    if (request->set_user != NULL && nl_user_name_is_extended(request->set_user->name)) {
-        return nl_control_all_know(op, NL_STATE_RULES_SAFE,
-                                   "user names with special characters or over 64 bytes");
-    }
-    if (role != NULL && (nl_role_forwards(role) || role->n_forward_targets > 0)) {
-        return nl_control_all_know(op, NL_STATE_RULES_SAFE, "roles with port forwarding");
-    }
-    return role != NULL && role->n_jobs > 0
-               ? nl_control_all_know(op, NL_STATE_RULES_HOSTS, "roles of jobs")
-               : nl_control_all_know(op, NL_STATE_RULES_ACCESS, "users and roles");
-}
-
 static bool prepare_with_issuer(const struct nl_server *server,
                                 Nodelink__V1__ChangeAccessRequest request,
                                 struct nl_prepared *ret) {
@@ -488,9 +449,7 @@ static void change_access(struct nl_control_op *op, Nodelink__V1__ReplyHeader *h
     }
     if (write != NULL) {
         set_operation_name(write, request);
-        if (all_nodes_support(write, request)) {
-            nl_edit_write(write, prepared.command);
-        }
+        nl_edit_write(write, prepared.command);
     }
     nl_prepared_close(&prepared);
 }
@@ -536,9 +495,6 @@ void nl_control_create_user_token(struct nl_control_op *op) {
     const Nodelink__V1__CreateUserTokenRequest *request = (const void *)op->request;
     char id[NL_USER_TOKEN_PART], secret[NL_USER_TOKEN_PART];
     uint8_t hash[NL_SHA256_LEN];
-    if (!nl_control_all_know(op, NL_STATE_RULES_ACCESS, "users and roles")) {
-        return;
-    }
     nl_random_id(id);
     nl_random_id(secret);
     op->what = "the user's new token";
@@ -624,8 +580,7 @@ static void propose_invitation(struct nl_control_op *op, Nodelink__V1__ReplyHead
         return;
     }
     write->what = "the invitation";
-    if (!nl_control_all_know(write, NL_STATE_RULES_SAFE, "invitations") ||
-        !nl_control_new_pinned_secret(write, "invitation", "the user", &parts)) {
+    if (!nl_control_new_pinned_secret(write, "invitation", "the user", &parts)) {
         return;
     }
     nl_invitation_text(&parts, write->text);

@@ -15,8 +15,6 @@
 
 typedef Nodelink__V1__NotifyTargetRecord Record;
 
-static const char FEATURE[] = "notifications";
-
 // ---- set ---------------------------------------------------------------------
 
 static void reply_set_target(const struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
@@ -69,9 +67,7 @@ static void preview_or_save_target(struct nl_control_op *op, Nodelink__V1__Reply
     struct nl_control_op *write = nl_edit_begin(op, header, &command, on_target_written);
     if (write != NULL) {
         nl_control_op_name(write, "target %s", change->target.name);
-        if (nl_control_all_know(write, NL_STATE_RULES_SAFE, FEATURE)) {
-            nl_edit_write(write, &command);
-        }
+        nl_edit_write(write, &command);
     }
 }
 
@@ -151,9 +147,7 @@ void nl_control_change_notify_target(struct nl_control_op *op) {
     Nodelink__V1__Command command = nl_control_command(&m.base);
     op->write_done = on_change_written;
     nl_control_op_name(op, "target %s", request->name);
-    if (nl_control_all_know(op, NL_STATE_RULES_SAFE, FEATURE)) {
-        nl_control_write(op, &command);
-    }
+    nl_control_write(op, &command);
 }
 
 // ---- list --------------------------------------------------------------------

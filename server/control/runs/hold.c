@@ -81,12 +81,6 @@ static void on_hold_released(struct nl_control_op *op, struct nl_outcome outcome
 
 void nl_control_release_hold(struct nl_control_op *op) {
     Nodelink__V1__HoldRelease m = NODELINK__V1__HOLD_RELEASE__INIT;
-    // Skip the feature version check after a restore. Only nodes that support holds can load a
-    // restored state, and the check could fail for a lost member that never reported its version.
-    if (!nl_state_was_restored(nl_control_state(op)) &&
-        !nl_control_all_know(op, NL_STATE_RULES_SAFE, "holds")) {
-        return;
-    }
     nl_control_op_name(op, "the release of the hold");
     op->write_done = on_hold_released;
     Nodelink__V1__Command command = nl_control_command(&m.base);

@@ -76,13 +76,6 @@ static void reply_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *head
     const Nodelink__V1__ListUnfinishedRequest *request = (const void *)op->request;
     uint64_t total = nl_state_unfinished_count(nl_control_state(op));
     struct nl_unfinished_list list;
-    // An empty list would claim that no host is out of service.
-    if (nl_cluster_rules(op->control->server->cluster, NULL) < NL_FEATURE_UNFINISHED) {
-        nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
-                        "the cluster does not record unfinished hosts until every node has been "
-                        "upgraded and started; see nodelink version");
-        return;
-    }
     nl_auth_caller(op->control->server, op->call, &op->who);
     bool ok = open_list(op, total < LISTED_MAX ? (size_t)total : LISTED_MAX, &list);
     if (ok && request->run_id[0] != '\0') {
@@ -236,7 +229,7 @@ static void propose_clear(const struct nl_control_op *read, struct choice *c) {
     Nodelink__V1__UnfinishedClear m = NODELINK__V1__UNFINISHED_CLEAR__INIT;
     Reply chosen = NODELINK__V1__UNFINISHED_REPLY__INIT;
     struct nl_control_op *op = nl_control_op_again(read);
-    if (op == NULL || !nl_control_all_know(op, NL_FEATURE_UNFINISHED, "unfinished hosts")) {
+    if (op == NULL) {
         return;
     }
     chosen.hosts = c->records;

@@ -74,7 +74,7 @@ static void on_peer_reply(void *user, const struct nl_rpc_status *status, Protob
         send_accepted(f->request, (const Reply *)reply);
     } else if (status->code == NL_RPC_ABORTED) {
         f->not_accepting = true;
-    } else if (status->code != NL_RPC_NOT_FOUND && status->code != NL_RPC_UNIMPLEMENTED) {
+    } else if (status->code != NL_RPC_NOT_FOUND) {
         f->unreached = true;
     }
     nl_rpc_message_free(reply);

@@ -17,8 +17,7 @@ export function activeRuns(signal, status) {
 
   /** @param {any[]} settled */
   function show([read]) {
-    // The banner reports 0 and 503, and a node of an older version returns 400.
-    if ([0, 400, 503].includes(read.reason?.status)) return;
+    if ([0, 503].includes(read.reason?.status)) return; // the banner reports these errors
     /** @type {any[]} */
     const runs = read.value?.runs ?? [];
     const asking = runs.filter((r) => r.awaits_approval && !r.held);

@@ -1,7 +1,7 @@
 // #/activity : the audit log. The view does not refresh by itself, because reading the log is
 // recorded too.
 
-import { get, getCompatibly } from "./api.js";
+import { get } from "./api.js";
 import { sentence } from "./audit_text.js";
 import { badge, count, errorNote, fields, fill, h, hostList, place, when } from "./dom.js";
 import { latest } from "./live.js";
@@ -39,22 +39,16 @@ function outcomeOf(l) {
 }
 
 /**
- * One node may lack records, so it merges the copies of all nodes. An older node cannot do that.
+ * One node may lack records, so it merges the copies of all nodes.
  * @param {import("./main.js").Page} page
  */
 async function read({ query, signal }) {
   const filters = parameters(query);
   filters.delete("reads");
-  const path = "/v1/audit?" + filters;
-  const all = () => getCompatibly(path, "merge=true", signal);
-  // Only the newest nodes can leave out reads.
-  const changes = () =>
-    get(`${path}&merge=true&reads=false`, signal).catch((error) => {
-      if (error.status !== 400) throw error;
-      return all();
-    });
+  filters.set("merge", "true");
+  if (!query.get("reads")) filters.set("reads", "false");
   const [reply, { runs }] = await Promise.all([
-    query.get("reads") ? all() : changes(),
+    get("/v1/audit?" + filters, signal),
     get(`/v1/runs?limit=${RUNS_READ}&stale=true`, signal).catch(() => ({ runs: [] })),
   ]);
   return { ...reply, runs };

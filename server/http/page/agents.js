@@ -1,6 +1,6 @@
 // #/agents : the hosts, filtered by the nodes. #/agents/ID : one of them.
 
-import { ask, get, getCompatibly } from "./api.js";
+import { ask, get } from "./api.js";
 import {
   badge,
   bytes,
@@ -38,10 +38,9 @@ export function labelLinks(labels) {
   );
 }
 
-/** An agent's labels, by who set them if the node reports that. @param {any} a */
+/** An agent's labels, by who set them. @param {any} a */
 function labelFields({ labels, label_sources: sources }) {
   if (Object.keys(labels).length === 0) return [["Labels", "none"]];
-  if (!sources) return [["Labels", labelLinks(labels)]];
   const from = (/** @type {string} */ source) => {
     const own = Object.entries(labels).filter(([key]) => sources[key] === source);
     return own.length > 0 ? labelLinks(Object.fromEntries(own)) : "";
@@ -52,7 +51,7 @@ function labelFields({ labels, label_sources: sources }) {
   ];
 }
 
-/** What the agent reported about its host; older agents report nothing. @param {any} a */
+/** What the agent reported about its host. Stock agents report nothing. @param {any} a */
 function factFields({ facts: f }) {
   if (!f) return [];
   return [
@@ -110,7 +109,12 @@ export async function agents(page) {
       {
         name: "State",
         look: "tight",
-        of: (a) => [badge(a.state), a.paused && " (paused)", !!a.disk_error && " (disk error)"],
+        of: (a) => [
+          badge(a.state),
+          a.paused && " (paused)",
+          !!a.disk_error && " (disk error)",
+          a.outdated && " (outdated)",
+        ],
       },
       { name: "Since", look: "tight", of: (a) => when(sinceOf(a)) },
       { name: "Running", look: "number", of: (a) => a.tasks_running },
@@ -138,8 +142,9 @@ export async function agents(page) {
         ...page.query,
         ["limit", String(PAGE)],
         ["count", "true"],
+        ["natural_order", "true"],
       ]);
-      return getCompatibly("/v1/agents?" + query, "natural_order=true", page.signal);
+      return get("/v1/agents?" + query, page.signal);
     },
     (reply) => {
       rows.show(reply.agents);
@@ -177,6 +182,13 @@ function warnings(a) {
   const [one, two] = a.shared_by;
   const [copy] = two ? a.copies : [];
   return [
+    a.outdated &&
+      h(
+        "div",
+        { class: "note warn" },
+        `The agent is outdated (version ${a.version}), so it runs only plain commands. `,
+        "Upgrade it with nodelink agent upgrade.",
+      ),
     a.disk_error &&
       h(
         "div",

@@ -418,9 +418,6 @@ function unserved(why, from) {
 
 /** Returns the cause if a later attempt or another node may succeed. @param {Refusal} error */
 function passingFailure(error) {
-  // Fallback for released nodes, which lack some streams and give this error no code of its own.
-  if (error.status === 404 && error.message === "there is no such path")
-    return "the node runs an earlier version";
   if (error.status !== 503 && error.status !== 429) throw error;
   return error.message.replace(/^failed: |;.*/g, "");
 }
@@ -495,25 +492,4 @@ export async function* events(path, cursor, signal, told, visits = 0) {
     if (!refused) leave(from);
     await new Promise((resolve) => setTimeout(resolve, pause));
   }
-}
-
-/** A POST to a route that older nodes lack. @param {string} path @param {any} body */
-export const postToNewRoute = (path, body) =>
-  ask("POST", path, { body }).catch(async (error) => {
-    // For a page of another node, the browser hides an unknown path behind a network error.
-    const hidden = error.status === 0 && (await get("/v1/cluster").catch(() => null));
-    if (!hidden && error.message !== "there is no such path") throw error;
-    const message = "No node that supports this request has responded.";
-    throw { message: message + (hidden ? OUTCOME_UNKNOWN : ""), hint: "upgrade all nodes" };
-  });
-
-/**
- * Reads `path` with parameters that a node of an older version refuses, or else without them.
- * @param {string} path  with a query @param {string} newer @param {AbortSignal} signal
- */
-export function getCompatibly(path, newer, signal) {
-  return get(`${path}&${newer}`, signal).catch((error) => {
-    if (error.status !== 400) throw error;
-    return get(path, signal);
-  });
 }

@@ -180,7 +180,7 @@ export function sentence(l, runLink) {
   try {
     parts = EVENTS[l.event]?.(l.args ?? {}, l, runLink);
   } catch {
-    parts = null; // an older node recorded other fields
+    parts = null; // stored records of earlier releases have other fields
   }
   const [phrase, ...rest] = parts ?? request(l, runLink);
   const text = l.refused || l.failed ? `tried to ${phrase}` : phrase.replace(/^\w+/, past);

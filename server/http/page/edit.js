@@ -16,12 +16,7 @@ const TIME_STYLE = /** @type {const} */ ({ dateStyle: "medium", timeStyle: "medi
 export const urlOfDefinition = (kind, name) => `/v1/${kind}s/${encodeURIComponent(name)}`;
 
 /** @param {string} kind @param {string} name @param {AbortSignal} signal */
-export async function readDefinition(kind, name, signal) {
-  const definition = await get(urlOfDefinition(kind, name), signal);
-  if (!definition.revision)
-    throw new Error(`Node ${definition.node} is too old to report changes. Upgrade it first.`);
-  return definition;
-}
+export const readDefinition = (kind, name, signal) => get(urlOfDefinition(kind, name), signal);
 
 /** @param {string} text */
 const warning = (text) => h("div", { class: "note warn" }, text);

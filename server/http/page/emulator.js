@@ -1,7 +1,7 @@
 // Loads xterm.js, and adapts it to this page and to output from hosts that may be hostile.
 
+import { ask } from "./api.js";
 import { h } from "./dom.js";
-import { loadScript } from "./lazy.js";
 
 const SCROLLBACK = 2000; // lines
 const SCROLLBAR = 14; // pixels
@@ -35,9 +35,12 @@ class TerminalStyle extends HTMLElement {
   }
 }
 
-/** Any node can serve the script. */
+/** Any node can serve the script. The browser runs it only if its hash is in the page's policy. */
 export async function loadEmulator() {
-  if (!library.Terminal) await loadScript("/xterm.js");
+  if (!library.Terminal) {
+    const text = await ask("GET", "/xterm.js", { text: true });
+    document.head.append(Object.assign(h("script"), { text }));
+  }
   if (!library.Terminal)
     throw { message: "the node has another version of the terminal", hint: "reload this page" };
   if (customElements.get("terminal-style")) return;

@@ -166,10 +166,7 @@ export function failures(signal, status) {
       list(`/v1/runs?retry_of=*&since_ms=${since}&limit=${RUNS_READ}&`),
       list(`${FAILED_TASKS}&since_ms=${since}&`),
       failing + failed > 0 ? list("/v1/notify-targets?") : { targets: [] },
-      list(`/v1/failures?since_ms=${since}&limit=${RUNS_READ}&`).catch((error) => {
-        if (error.status !== 404) throw error;
-        return { failures: [], complete_after_ms: now() }; // from a node of an older version
-      }),
+      list(`/v1/failures?since_ms=${since}&limit=${RUNS_READ}&`),
     ]);
   }
 
@@ -183,7 +180,7 @@ export function failures(signal, status) {
     const values = all.map((one) => (one.status === "fulfilled" ? one.value : null));
     const [s, r, retries, t, n, f] = values;
     const listed = new Set(r?.runs.map((/** @type {any} */ run) => run.id));
-    const bad = (/** @type {any} */ one) => ["failing", "late"].includes(one.health?.state);
+    const bad = (/** @type {any} */ one) => ["failing", "late"].includes(one.health.state);
     const undelivered = (/** @type {any} */ { status: d }) => d.state === "failing" || d.failed > 0;
     unhealthy.show(all[0], () => s.schedules.filter(bad));
     runs.show(all[1], () => failedRuns(r.runs, retries?.runs ?? []), r?.runs.length === RUNS_READ);

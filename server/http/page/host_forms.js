@@ -1,6 +1,6 @@
 // #/new/host : the command that adds a host. #/agents/ID/labels : the labels of one.
 
-import { get, postToNewRoute } from "./api.js";
+import { ask, get } from "./api.js";
 import { labelLinks } from "./agents.js";
 import { count, fill, h, leaveFor, place, when } from "./dom.js";
 import {
@@ -60,7 +60,7 @@ export async function addHost() {
       uses: valueOf(uses, NUMBER),
       valid_ms: valueOf(valid, HOURS),
     };
-    const { command, expires_ms: expires } = await postToNewRoute("/v1/join-tokens", body);
+    const { command, expires_ms: expires } = await ask("POST", "/v1/join-tokens", { body });
     showOnce(box, [
       h("p", {}, "Install the nodelink-agent package on the host. Then run this there as root:"),
       copyBox(command, "command"),
@@ -94,7 +94,7 @@ export async function addHost() {
 async function readLabels(url, signal) {
   const { labels, label_sources: sources } = (await get(url, signal)).agent;
   const from = (/** @type {boolean} */ host) =>
-    new Map(Object.entries(labels).filter(([key]) => (sources?.[key] === "agent") === host));
+    new Map(Object.entries(labels).filter(([key]) => (sources[key] === "agent") === host));
   return [from(false), from(true)];
 }
 
@@ -115,8 +115,8 @@ export async function labelHost({ path: [, id], signal }) {
     const newer = keys.find((key) => ![before.get(key), now.get(key)].includes(stored.get(key)));
     if (newer)
       throw { message: `Someone else has changed the label ${newer}`, hint: "reload this page" };
-    if (keys.length > 0)
-      await postToNewRoute(`${url}/labels`, { labels: Object.fromEntries(changed), remove });
+    const body = { labels: Object.fromEntries(changed), remove };
+    if (keys.length > 0) await ask("POST", `${url}/labels`, { body });
     leaveFor(signal, place("agents", id), true);
   }
   const ownText = "Set by the host itself, unless a label above has the same key: ";

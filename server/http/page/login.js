@@ -125,7 +125,7 @@ export function invitationForm(code, done) {
     ({ user }) => user,
     (error) => {
       if (error.status === 401) fill(said, errorNote(error));
-      return ""; // a node of an earlier version has no dry run
+      return ""; // accepting the invitation reports any other error
     },
   );
   const warning = Promise.all([currentUser(), invitedUser]).then(([current, invited]) => {

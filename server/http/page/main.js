@@ -1,5 +1,6 @@
 // Which view there is for which address, and who is signed in.
 
+import { activity } from "./activity.js";
 import { agent, agents } from "./agents.js";
 import {
   BASE,
@@ -19,8 +20,9 @@ import { guardClicks } from "./clicks.js";
 import { errorNote, fill, h, place, shown } from "./dom.js";
 import { failureList } from "./failures.js";
 import { hold } from "./hold.js";
+import { addHost, labelHost } from "./host_forms.js";
+import { jobForm } from "./job_form.js";
 import { job, jobs } from "./jobs.js";
-import { lazy } from "./lazy.js";
 import { startLive, stopLive, viewLoads } from "./live.js";
 import {
   finishSignOn,
@@ -32,11 +34,14 @@ import {
 } from "./login.js";
 import { overview } from "./overview.js";
 import { run } from "./run.js";
+import { runOutput } from "./run_output.js";
 import { runs } from "./runs.js";
+import { scheduleForm } from "./schedule_form.js";
 import { schedule, schedules } from "./schedules.js";
 import { receiveSignIn, shareSignIn, visitNextNode } from "./share.js";
 import { task } from "./task.js";
 import { tasks } from "./tasks.js";
+import { invite, users } from "./users.js";
 import { learnWho, may, onlyJobs, permissionsChanged, userName } from "./who.js";
 
 /**
@@ -63,25 +68,27 @@ const VIEWS = [
   ["runs", "Runs", runs, run],
   ["failures", "Failures", failureList],
   ["jobs", "Jobs", jobs, job],
-  ["schedules", "Schedules", schedules, lazy("scheduleForm")],
-  ["users", "Users", lazy("users")],
-  ["activity", "Audit log", lazy("activity")],
+  ["schedules", "Schedules", schedules, scheduleForm],
+  ["users", "Users", users],
+  ["activity", "Audit log", activity],
   ["run", "", begin],
   ["schedule", "", schedules, schedule],
   ["hold", "", hold],
 ];
 /** @type {Record<string, string>} */
 const NEEDS = { activity: "admin", users: "admin" };
-/** The views of views.js at other paths, where * is a name. @type {Record<string, string>} */
+/** The views at other paths, where * is a name. @type {Record<string, View>} */
 const FORMS = {
-  "new/host": "addHost",
-  "new/job": "jobForm",
-  "new/user": "invite",
-  "agents/*/labels": "labelHost",
-  "jobs/*/edit": "jobForm",
-  "runs/*/output": "runOutput",
-  "schedule/*/edit": "scheduleForm",
+  "new/host": addHost,
+  "new/job": jobForm,
+  "new/user": invite,
+  "agents/*/labels": labelHost,
+  "jobs/*/edit": jobForm,
+  "runs/*/output": runOutput,
+  "schedule/*/edit": scheduleForm,
 };
+/** @param {string[]} path @returns {View | undefined} */
+const formAt = (path) => FORMS[path[2] ? `${path[0]}/*/${path[2]}` : `${path[0]}/${path[1]}`];
 /** The link in the header that other paths belong to. @type {Record<string, string>} */
 const SECTIONS = { host: "agents", job: "jobs", run: "runs", schedule: "schedules", user: "users" };
 /** These need nothing but replies of the node that gave the page. */
@@ -118,8 +125,9 @@ async function start(fresh) {
   const cluster = ask("GET", "/v1/cluster", { early: true });
   const known = Promise.all([learnWho(), cluster]);
   afterThese(known);
-  // One who has just signed in may not be let in.
-  const early = !fresh && EARLY.includes(address().path[0]) && show(known);
+  const { path } = address();
+  // A user who has just signed in may be refused. A form checks the permissions when it opens.
+  const early = !fresh && EARLY.includes(path[0]) && !formAt(path) && show(known);
   if (early) early.catch(() => {}); // it is `known` that failed
   learnNodes((await known)[1].nodes.map((/** @type {any} */ n) => n.http_url));
   if (fresh && onlyJobs() && address().path[0] === "") history.replaceState(null, "", "#/jobs");
@@ -338,8 +346,7 @@ async function show(known) {
   const mine = open(path, query);
   viewLoads(true);
   const found = VIEWS.find(([name]) => name === path[0]);
-  const form = FORMS[path[2] ? `${path[0]}/*/${path[2]}` : `${path[0]}/${path[1]}`];
-  const view = form ? lazy(form) : found && (path[1] ? found[3] : found[2]);
+  const view = formAt(path) ?? (found && (path[1] ? found[3] : found[2]));
   try {
     if (!view) throw Object.assign(new Error("This page does not exist."), { status: 404 });
     const made = await view(mine.page);

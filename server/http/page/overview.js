@@ -85,19 +85,14 @@ const nodeRow = (n, leader) => ({
 });
 
 /**
- * A node without a quorum may be the one that is cut off, and a node of an earlier version does not
- * have the route. In both cases another node may know better. @param {AbortSignal} signal
+ * A node without a quorum may be the one that is cut off, so another node may know better.
+ * @param {AbortSignal} signal
  */
 async function readStatus(signal) {
-  const status = await get("/v1/status", signal).catch((error) => {
-    if (error.status !== 404) throw error;
-  });
-  if (status && status.health !== "no-quorum") return status;
-  const { replies } = await getFromAll("/v1/status", signal).catch((error) => {
-    if (!status) throw error;
-    return { replies: [] };
-  });
-  return replies.find((reply) => reply.health !== "no-quorum") ?? status ?? replies[0];
+  const status = await get("/v1/status", signal);
+  if (status.health !== "no-quorum") return status;
+  const { replies } = await getFromAll("/v1/status", signal).catch(() => ({ replies: [] }));
+  return replies.find((reply) => reply.health !== "no-quorum") ?? status;
 }
 
 /** @type {import("./main.js").View} */

@@ -164,7 +164,7 @@ export async function run(page) {
   /** Ends only the pause that `r` is in, however often the request arrives. @param {any} r */
   const resume = (r) =>
     reporting(async () => {
-      // During an upgrade, pauses have no numbers.
+      // A stored run that began under an earlier feature version does not number its pauses.
       const query = r.pause ? `?if-pause=${r.pause}` : "";
       const { changed } = await ask("POST", `${path}/resume${query}`, { once: !r.pause });
       const text = "The run has already left that pause. No further batch was approved.";

@@ -1,6 +1,6 @@
 // #/schedules : all schedules. #/schedule/NAME : one of them.
 
-import { ask, get, getCompatibly, newId } from "./api.js";
+import { ask, get, newId } from "./api.js";
 import {
   badge,
   confirmed,
@@ -34,9 +34,8 @@ function timesOf(s) {
   return s.cron ? `${s.cron} ${s.timezone}` : `every ${span(s.every_ms)}`;
 }
 
-/** `health` is missing if the node runs an earlier version. @param {any} s */
-function healthOf({ health, last_reason }) {
-  if (!health) return last_reason || "\u2013";
+/** @param {any} s */
+function healthOf({ health }) {
   const failures = health.consecutive_failures;
   const skipped = health.skipped_hosts?.count;
   return [
@@ -57,7 +56,7 @@ const skippedHosts = ({ count: total, listed }) => [
 
 /** Oldest first. @param {any} s @returns {any[]} */
 const resultsOf = (s) =>
-  (s.health?.recent_results ?? []).toSorted(
+  s.health.recent_results.toSorted(
     (/** @type {any} */ a, /** @type {any} */ b) => a.time_ms - b.time_ms,
   );
 
@@ -100,12 +99,12 @@ const recentOf = (s) => [
         ]
       : "No run yet",
   ),
-  s.health?.last_result === "failed" &&
+  s.health.last_result === "failed" &&
     h("div", { class: "soft" }, "Last success: ", lastSuccess(s)),
 ];
 
 /** @param {any} s */
-const nextOf = (s) => (s.paused && !s.health ? badge("paused") : when(s.next_ms));
+const nextOf = (s) => when(s.next_ms);
 
 /** The columns that the overview shows too. @type {import("./table.js").Column[]} */
 export const SCHEDULE_COLUMNS = [
@@ -194,7 +193,7 @@ export async function schedule(page) {
   async function refresh() {
     const reply = await get(`/v1/schedules/${encodeURIComponent(name)}`, page.signal);
     const { index, term, node, stale, ...s } = reply;
-    const skipped = s.health?.skipped_hosts;
+    const skipped = s.health.skipped_hosts;
     const runName = s.spec?.job || s.cmd.slice(0, 100);
     said.about([s.revision, s.paused]);
     follow(top, s, () => [
@@ -204,7 +203,7 @@ export async function schedule(page) {
         h("h1", { tabindex: "-1" }, `Schedule ${name}`),
         h("div", { class: "actions" }, edit(s), buttons(s, said, page.signal, done)),
       ),
-      s.health?.state === "held" && holdNote("This schedule is"),
+      s.health.state === "held" && holdNote("This schedule is"),
       warningNotes(s.warnings),
       fields([
         ["Health", healthOf(s)],
@@ -219,7 +218,7 @@ export async function schedule(page) {
         ["Times", h("span", { class: "mono" }, timesOf(s))],
         ["Next run", nextOf(s)],
         ["Last run", s.last_run && h("a", { href: place("runs", s.last_run) }, runName)],
-        ["Last success", s.health && lastSuccess(s)],
+        ["Last success", lastSuccess(s)],
         ["Owner", s.submitted_by],
       ]),
     ]);
@@ -272,14 +271,14 @@ export async function schedules(page) {
 
   async function refresh() {
     const paging = new URLSearchParams({ limit: String(PAGE), page: page.query.get("page") ?? "" });
-    const reply = await getCompatibly("/v1/schedules?stale=false", String(paging), page.signal);
+    const reply = await get("/v1/schedules?" + paging, page.signal);
     // Pages are divided by name. Each shows its schedules by their next run.
     const due = (/** @type {any} */ s) => s.next_ms || Number.MAX_SAFE_INTEGER;
     /** @type {any[]} */
     const listed = reply.schedules;
     const all = listed.toSorted((a, b) => due(a) - due(b) || a.paused - b.paused);
     fill(more, pager(page, reply.next_page, "First", "Next"));
-    const held = all.filter((/** @type {any} */ s) => s.health?.state === "held").length;
+    const held = all.filter((/** @type {any} */ s) => s.health.state === "held").length;
     follow(top, held, () => held > 0 && holdNote(count(held, "schedule is", "schedules are")));
     rows.show(all);
   }

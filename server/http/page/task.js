@@ -40,7 +40,7 @@ async function originOf(run, signal) {
   // A schedule remembers its recent runs for longer than their records are kept.
   const { schedules } = await get("/v1/schedules", signal);
   const started = (/** @type {any} */ s) =>
-    s.health?.recent_results?.some((/** @type {any} */ result) => result.run === run);
+    s.health.recent_results.some((/** @type {any} */ result) => result.run === run);
   return { schedule: schedules.find(started)?.name };
 }
 

@@ -98,8 +98,7 @@ export function terminal(path, task, signal, join) {
   /** The other clients that can type. @type {string[]} */
   let writers = [];
   justStarted = "";
-  /** Whether this page typed last. Older agents do not report it. @type {boolean | undefined} */
-  let active;
+  let active = false; // this page typed last
   let from = "";
   let interrupted = false; // the status shows why a node can't serve this terminal
   /** The events `output` that wait for the session's size. @type {any[] | null} */
@@ -176,13 +175,13 @@ export function terminal(path, task, signal, join) {
   function heard(data) {
     keys.told(data, from);
     if (types && data.state === "open" && call !== `${from} ${data.opened}`) {
-      // An older agent reports no offset.
+      // Without an offset, no query is known to be new.
       if (call || answersFrom !== 0) answersFrom = data.output_offset ?? Infinity;
       call = `${from} ${data.opened}`;
     }
     if (data.state !== "open" && call) answersFrom = Infinity;
     writers = data.others.flatMap((/** @type {any} */ o) => (o.watches ? [] : [o.who]));
-    active = data.active;
+    active = data.active === true;
     if (data.recorded) fill(recording, "This session is recorded.");
     const sizes = data.sizes?.filter((/** @type {any} */ s) => s.columns > 0 && s.rows > 0);
     if (sizes?.length > 0) {
@@ -201,11 +200,9 @@ export function terminal(path, task, signal, join) {
   }
 
   // A second answer would count as typed. A real terminal always answers. If only pages are
-  // attached, the one that typed last does, or with an older agent the one that has the focus.
+  // attached, the one that typed last does.
   const hasTurn = () =>
-    writers.length === 0 ||
-    (writers.every((who) => who.endsWith("(web)")) &&
-      (active ?? (document.hasFocus() && box.contains(document.activeElement))));
+    writers.length === 0 || (active && writers.every((who) => who.endsWith("(web)")));
 
   /** @param {any} data  of an event `output` */
   function write(data) {

@@ -19,7 +19,7 @@ export function typing(path, writer, onDelay) {
   let limit = 0;
   let from = "";
   let call = ""; // which of them the task listens to
-  let attachment = ""; // older nodes report none
+  let attachment = "";
   let open = false;
   let busy = false;
   let size = { columns: 0, rows: 0, size: 0, redraw: false };
@@ -33,8 +33,7 @@ export function typing(path, writer, onDelay) {
     const piece = bytes.subarray(sent - taken, Math.max(0, limit - taken)).subarray(0, PIECE_MAX);
     const limitDue = backpressure && outputLimit - outputLimitSent >= OUTPUT_WINDOW / 4;
     if (piece.length === 0 && !sizeDue && !limitDue) return;
-    const query = new URLSearchParams({ writer, offset: String(sent) });
-    if (attachment) query.set("attachment", attachment);
+    const query = new URLSearchParams({ writer, attachment, offset: String(sent) });
     if (sizeDue) Object.entries(size).forEach(([name, value]) => query.set(name, String(value)));
     if (limitDue) query.set("output_limit", String(outputLimit));
     const [mine, resized, end, allowed] = [call, sizeDue, sent + piece.length, outputLimit];
@@ -83,7 +82,7 @@ export function typing(path, writer, onDelay) {
       limit = data.limit;
       backpressure = data.backpressure === true;
       from = node;
-      attachment = data.attachment ?? "";
+      attachment = data.attachment;
       if (now !== call) {
         call = now;
         sent = taken; // what is behind it may be lost

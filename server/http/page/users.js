@@ -1,6 +1,6 @@
 // #/users : who can sign in. #/new/user : an invitation.
 
-import { ask, get, getCompatibly, postToNewRoute } from "./api.js";
+import { ask, get } from "./api.js";
 import { confirmed, h, place, when } from "./dom.js";
 import { remarks } from "./edit.js";
 import {
@@ -25,7 +25,7 @@ const PAGE = 200;
 export async function users(page) {
   requireAdmin("see the users");
   const paging = new URLSearchParams({ limit: String(PAGE), page: page.query.get("page") ?? "" });
-  const reply = await getCompatibly("/v1/users?stale=false", String(paging), page.signal);
+  const reply = await get("/v1/users?" + paging, page.signal);
   const rows = table(
     "Users",
     [
@@ -100,7 +100,7 @@ export async function invite({ signal }) {
       valid_ms: valueOf(valid, HOURS),
       token_valid_ms: valueOf(stays, HOURS),
     };
-    const reply = await postToNewRoute("/v1/invitations", body);
+    const reply = await ask("POST", "/v1/invitations", { body });
     await changeRoles?.(); // afterwards, because administrators can demote themselves
     const what = reply.link ? "link" : "invitation";
     showOnce(box, [

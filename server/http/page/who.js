@@ -3,15 +3,14 @@
 
 import { ask, token } from "./api.js";
 
-/** @type {{user: string, may: string[] | null, may_everywhere?: string[], only_jobs?: boolean}} */
-let who = { user: "", may: [] };
+/** @type {{user: string, may: string[], may_everywhere: string[], only_jobs?: boolean}} */
+let who = { user: "", may: [], may_everywhere: [] };
 
 export async function learnWho() {
   who = await ask("GET", "/v1/whoami", { early: true }).catch((error) => {
     // The overview must open without a quorum.
     if (error.status === 503) return ask("GET", "/v1/whoami?stale=true", { early: true });
-    if (error.status !== 404) throw error;
-    return { user: "", may: null }; // a node of an earlier version, in the middle of an upgrade
+    throw error;
   });
 }
 
@@ -27,7 +26,7 @@ export async function permissionsChanged() {
 /** "": a token of the nodes' settings, which has no name. */
 export const userName = () => who.user;
 /** @param {string} verb  run, cancel, admin, ... */
-export const may = (verb) => who.may === null || who.may.includes(verb);
+export const may = (verb) => who.may.includes(verb);
 /** The user may run saved jobs, but no other command. */
 export const onlyJobs = () => who.only_jobs === true;
 /** Users can always cancel their own work. @param {any} work  a task, run or schedule */
@@ -36,4 +35,4 @@ export const mayCancel = (work) => may("cancel") || work.submitted_by === who.us
 export const mayReplace = (schedule) =>
   schedule.owner_removed
     ? may("cancel")
-    : schedule.submitted_by === who.user || (who.may_everywhere?.includes("cancel") ?? true);
+    : schedule.submitted_by === who.user || who.may_everywhere.includes("cancel");

@@ -35,6 +35,8 @@ def test_begins_anew(cluster, tmp_path):
     run_some(cluster, 5, 6)
     go.touch()
     assert cluster.wait_task(slow)["state"] == "completed"
+    # The agent keeps the result until it is acknowledged. A later task follows the acknowledgment.
+    assert cluster.nl("run", "a1", "--", "true").returncode == 0
     for name in names:
         cluster.kill(name)
     assert "holds the data of a node" in restore(cluster, names[0], files[0], code=1)
@@ -197,10 +199,12 @@ def test_by_the_clock(tmp_path):
         ahead.touch()
         run_some(cluster, 0, 1)
         real = "nodelink-local-20[2-8]*.backup"
-        first = wait_for("the first", lambda: list(folder.glob(real)))[0]
+        # The backup that displaces the newest one starts after this point, so it contains t0.
+        first = max(wait_for("the first", lambda: list(folder.glob(real))))
         wait_for("it is old", lambda: not first.exists())
         assert not left_over.exists()
-        assert len(list(folder.glob(real))) in (1, 2)
+        # The node deletes the oldest backup only after it has written a new one.
+        wait_for("at most two backups", lambda: len(list(folder.glob(real))) in (1, 2))
         assert log.read_text().count("named with a future time") == 1
         ahead.unlink()
         assert (folder / "another file").exists()

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from harness import Cluster, wait_for
+from harness import SLOW, Cluster, wait_for
 
 KEYS = {"ops_per_s", "p50_us", "p99_us", "max_us", "errors"}
 
@@ -106,7 +106,7 @@ def test_failing_command_is_an_error(cluster):
 
 
 def test_watch(cluster):
-    args = ("--clients", "12", "--tasks", "3", "--rate", "50", "--size", "300", "--duration", "1")
+    args = ("--clients", "12", "--tasks", "3", "--rate", "50", "--size", "300", "--duration", SLOW)
     began = time.monotonic()
     r = bench(cluster, "watch", *args, "--warmup", "200ms")
     # Every watcher gets every chunk. Only those that arrive within the duration are operations.
@@ -152,7 +152,8 @@ def test_groups_of_agents_have_their_own_names(cluster):
 
 def test_interrupt_cleans_up(cluster):
     p = cluster.spawn("bench", "submit", "--duration", "60", "--warmup", "0", "-o", "json")
-    wait_for("tasks of the benchmark", lambda: active(cluster))
+    # The second task shows that the benchmark has received the reply for the first one.
+    wait_for("tasks of the benchmark", lambda: len(active(cluster)) > 1)
     p.send_signal(signal.SIGINT)
     out, err = p.communicate(timeout=60)
     assert p.returncode == 130, err

@@ -6,6 +6,8 @@ import re
 import pytest
 from harness import Cluster, wait_for, with_enough_time
 
+VERSION = ("version", "--timeout", "30s")  # by default, a node has only 1.5 s to answer
+
 
 @pytest.fixture(scope="module")
 def cluster():
@@ -111,17 +113,17 @@ def test_changes_are_confirmed(cluster):
 
 def test_version(cluster):
     client = ok(cluster, "--version").stdout
-    assert ok(cluster, "version").stdout.startswith(client)
-    report = cluster.json("version")
+    assert ok(cluster, *VERSION).stdout.startswith(client)
+    report = cluster.json(*VERSION)
     assert f"nodelink {report['client']}\n" == client
     assert [(n["name"], n["version"]) for n in report["nodes"]] == [("n1", report["client"])]
 
 
 def test_version_names_the_grpc_library(cluster):
-    report = cluster.json("version")
+    report = cluster.json(*VERSION)
     grpc = report["client_grpc_version"]
     assert grpc.startswith("1.") and [n["grpc_version"] for n in report["nodes"]] == [grpc]
-    text = ok(cluster, "version")
+    text = ok(cluster, *VERSION)
     assert text.stderr == f"gRPC library: {grpc} (this client), {grpc} (n1)\n"
     assert text.stdout.splitlines()[2].split() == ["NODE", "ADDRESS", "VERSION", "FEATURE-VERSION"]
     assert ok(cluster, "version", "--client").stdout == f"nodelink {report['client']}\n"
@@ -130,10 +132,14 @@ def test_version_names_the_grpc_library(cluster):
 
 def test_completion_asks_the_cluster(cluster):
     ok(cluster, "group", "set", "web", "a1")
-    offered = ok(cluster, "__complete", "run", "a1,!").stdout.split()
-    names = [word for word in offered if "=" not in word]  # other tests leave labels behind
-    assert names == ["a1,!a1", "a1,!a2", "a1,!@web"]
-    assert ok(cluster, "__complete", "group", "rm", "").stdout == "web\n"
+
+    def names():
+        offered = ok(cluster, "__complete", "run", "a1,!").stdout.split()
+        return [word for word in offered if "=" not in word]  # other tests leave labels behind
+
+    # Completion gives up on a cluster that stalls for a second.
+    wait_for("the names", lambda: names() == ["a1,!a1", "a1,!a2", "a1,!@web"])
+    wait_for("the group", lambda: ok(cluster, "__complete", "group", "rm", "").stdout == "web\n")
     assert ok(cluster, "__complete", "run", "a1", "--", "").stdout == ""
 
 

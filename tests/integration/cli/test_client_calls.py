@@ -99,7 +99,8 @@ class PagingNode(MockNode):
             if page == self.fails_at:
                 context.abort(grpc.StatusCode.PERMISSION_DENIED, "failed: the role was removed")
             return control.ListGroupsReply(
-                header={"index": page + 1}, groups=[{"name": f"g{page}", "selection": "a1"}],
+                header={"index": page + 1, "rules": 19},
+                groups=[{"name": f"g{page}", "selection": "a1"}],
                 next_page_token=str(page + 1) if page < 2 else "").SerializeToString()
 
         if details.method.endswith("/ListGroups"):

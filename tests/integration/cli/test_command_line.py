@@ -221,23 +221,28 @@ def test_a_deadline_during_a_reconnect_reports_the_failure_to_connect(small):
 class StoppingNode(grpc.GenericRpcHandler):
     """Cancels every call, as gRPC does while its server shuts down."""
 
-    def __init__(self):
-        self.calls = 0
+    def __init__(self, on_call):
+        self.calls, self.on_call = 0, on_call
 
     def service(self, _):
         self.calls += 1
+        self.on_call()
         return grpc.stream_stream_rpc_method_handler(
             lambda _, call: call.abort(grpc.StatusCode.CANCELLED, "CANCELLED"))
 
 
 @pytest.mark.parametrize("args", [("agent", "list"), ("run", "a1", "--", "echo a1")])
 def test_a_call_that_a_stopping_node_cancels_goes_to_the_next_node(small, args):
-    stopping = StoppingNode()
+    # The second address is blocked at first, so the client stays with the first one if that stalls.
+    second = Proxy(small.addr("n1"))
+    second.limit["up"] = 0
+    stopping = StoppingNode(second.limit.clear)
     server = grpc.server(ThreadPoolExecutor(2), [stopping])
     address = small.listen(server)
     server.start()
     try:
-        r = small.nl(*args, env={"NODELINK_ADDR": f"{address},{small.addr('n1')}"})
+        with second:
+            r = small.nl(*args, env={"NODELINK_ADDR": f"{address},{second.address}"})
     finally:
         server.stop(0).wait()
     assert r.returncode == 0 and "a1" in r.stdout and stopping.calls > 0, r

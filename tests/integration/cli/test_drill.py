@@ -99,6 +99,7 @@ def test_watch():
     """The operator breaks it."""
     with Cluster(agents=2, sets=["strict=true"]) as cluster:
         p = cluster.spawn("drill", "--watch", "6s", "--max-host-gap", "1h", "-o", "json")
+        wait_for("the drill", lambda: cluster.json("task", "list", "--state", "completed"))
         cluster.kill(cluster.owner("a1"))
         out, err = p.communicate(timeout=120)
         assert p.returncode == 0, err.decode()

@@ -279,7 +279,6 @@ def validate(folder, raw=None, env=None, **changed):
         {"log_level": "INFO, node=warning"},
         {"tls_ca_file": "", "tls_key_file": ""},
         {"admin_token_sha256": f"'{64 * 'a'}' {64 * 'b'},"},
-        {"raw": lambda text: text.encode("utf-16")},
         {"raw": lambda text: b"\xef\xbb\xbf" + text.replace("\n", "\r\n").encode()},
     ],
 )
@@ -294,6 +293,7 @@ def test_settings_as_people_save_them(tmp_path, changed):
         ({"cluster_secret_file": "not-there"}, "9: cluster-secret-file: [path not shown]: not"),
         ({"cluster_secret_file": "no.secret"}, "node.conf:9: cluster-secret-file: no.secret: not"),
         ({"cluster_secret_file": "node.conf"}, "more than one line"),
+        ({"raw": lambda text: text.encode("utf-16")}, "not text in UTF-8; save it as UTF-8"),
         ({"log_level": "loud"}, "node.conf:11: log-level: is not valid; use"),
         ({"log_level": "info,sesion=debug"}, "modules are agent, audit, auth"),
         ({"tls_ca_file": "missing.pem"}, "tls-cert-file: is missing"),

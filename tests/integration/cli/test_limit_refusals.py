@@ -70,10 +70,10 @@ LIMITS = {
         2, "exceed 64 KiB"),
     "parameter": Limit(4 * KIB, lambda n, _: ["job", "run", "j", "a1", "p=" + "v" * n],
                        125, "4096"),
-    "parallel": Limit(1000, lambda n, _: ["run", "a*", "--parallel", str(n), *TRUE],
-                      2, "between 1 and 1000"),
-    "batch sizes": Limit(100, lambda n, _: ["run", "a*", "--batch", ",".join("1" * n), *TRUE],
-                         2, "at most 100 sizes"),
+    "batch sizes": Limit(1000, lambda n, _: ["run", "a*", "--batch", ",".join("1" * n), *TRUE],
+                         2, "at most 1000 sizes"),
+    "parallel": Limit(2**32 - 1, lambda n, _: ["run", "a*", "--parallel", str(n), *TRUE],
+                      2, "at most 4294967295"),
     "lock name": Limit(64, lambda n, _: ["run", "a*", "--lock", "l" * n, *TRUE],
                        125, "at most 64 characters"),
     "verify timeout": Limit(
@@ -89,8 +89,8 @@ LIMITS = {
         100, lambda n, d: ["cp", *each("--exclude", "e{}", n), file_of(1, d), f"a1:{d}/copy"],
         2, "at most 100 patterns"),
     "parallel copies": Limit(
-        200, lambda n, d: ["cp", "--parallel", str(n), file_of(1, d), f"a*:{d}/copy"],
-        2, "between 1 and 200"),
+        2**32 - 1, lambda n, d: ["cp", "--parallel", str(n), file_of(1, d), f"a*:{d}/copy"],
+        2, "at most 4294967295"),
 }
 
 

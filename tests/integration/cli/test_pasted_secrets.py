@@ -217,7 +217,7 @@ def test_client(cluster: Cluster, tmp_path: pathlib.Path) -> None:
     assert len(keys) >= 8, usage
     (home / "nodelink.conf").write_text("cluster = prod\n")
     client.write("")
-    assert list_agents().returncode == 0
+    wait_for("an answer within the short timeout", lambda: list_agents().returncode == 0)
     # Other values are valid host names for these keys.
     special = {"addresses": [BASE64, VALUES[3]], "tls-server-name": [TOKEN]}
     for key in keys:

@@ -218,7 +218,8 @@ def test_the_disk_fails_during_an_upload(single, tmp_path, error, message):
     fault = Path(single.env["DISK_ERROR"])
     fault.write_text(str(error))
     try:
-        r = single.nl("cp", "--all", *args, "--patience", f"{SLOW}s")
+        r = with_enough_time(lambda limit: single.nl("cp", "--all", *args, "--patience", limit),
+                             lambda r: r.returncode == 0 or message in r.stderr, seconds=SLOW)
     finally:
         fault.unlink()
     assert r.returncode == 1 and message in r.stderr, r

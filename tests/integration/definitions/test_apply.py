@@ -120,7 +120,7 @@ def test_directories(c, tmp_path):
     for name, text in [(".github/ci.yml", "on: push"), ("notes.txt", ": :"),
                        ("x/y/a.YAML", "groups: [{name: g, selection: a1}]")]:
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / name).write_text(text, encoding="utf-16")
+        (tmp_path / name).write_text(text, encoding="utf-8-sig")
     assert do(c, "apply", "-f", tmp_path).startswith("created group g\n")
     (tmp_path / "z.yaml").write_text("\ngroups: [{name: g, selection: a2}]")
     assert f"z.yaml:2: group g is already defined at {tmp_path}/x/y/a.YAML:1" in error()
@@ -390,34 +390,16 @@ def test_http_creates_and_removes(c):
 # ---- failures -------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("outcome, line", [
-    ("failed", "not applied: create group second\n"),
-    ("unknown", "outcome unknown: create group second\n")])
-def test_a_failure_midway_is_reported_as_it_is(c, outcome, line):
-    def fault(method, request):
-        if method == "ApplyChanges":  # simulate an older node
-            return grpc.StatusCode.UNIMPLEMENTED, ""
-        lost = method == "SetGroup" and b"second" in request
-        return lost and (grpc.StatusCode.UNAVAILABLE, f"{outcome}: no quorum: nothing was done")
+@pytest.mark.parametrize("outcome, prefix, advice", [
+    ("failed", "not applied", "nothing was changed"),
+    ("unknown", "outcome unknown", "either all changes were applied or none")])
+def test_a_failed_write_is_reported_as_it_is(c, outcome, prefix, advice):
+    def fault(method, _):
+        return method == "ApplyChanges" and (grpc.StatusCode.UNAVAILABLE, f"{outcome}: no quorum")
 
-    config = {"groups": [{"name": n, "selection": "a1"} for n in ("first", "second", "third")]}
+    config = {"groups": [{"name": n, "selection": "a1"} for n in ("first", "second")]}
     with Relay(c, fault) as flags:
         done = send(c, config, *flags)
-    assert done.returncode == 1 and "1 of 3 changes were applied" in done.stderr
-    assert ("nothing was done" in done.stderr) == (outcome == "failed")
-    assert done.stdout.startswith(f"created group first\n{line}not applied: create group third\n")
-    assert apply(c, config) == ["create group second", "create group third"]
-
-
-def test_an_older_node_exports_but_applies_nothing(c):
-    released = (ROOT / "tests/released/018c2f4/proto/control.proto").read_text()
-
-    def fault(method, _):
-        return f"rpc {method}(" not in released and (grpc.StatusCode.UNIMPLEMENTED, "")
-
-    apply(c, {"schedules": [HOURLY]})
-    with Relay(c, fault) as flags:
-        export = do(c, "export", *flags)
-        assert "targets" not in export and apply(c, export, "--prune", *flags) == []
-        error = refused(c, {"schedules": []}, "--prune", *flags, code=1)
-        assert "too old for nodelink apply" in error
+    assert done.returncode == 1 and advice in done.stderr
+    assert done.stdout.startswith(f"{prefix}: create group first\n{prefix}: create group second\n")
+    assert apply(c, config) == ["create group first", "create group second"]

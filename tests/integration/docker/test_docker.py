@@ -173,7 +173,8 @@ def test_run_detached_and_looked_at(cluster, engine):
     assert name in table.stdout and task in table.stdout.splitlines()[1]
 
     def says(n):
-        return docker(cluster, "logs", "a1", name).stdout.count("\n") == n
+        r = docker(cluster, "logs", "a1", name)
+        return r.stdout.count("\n") == r.stderr.count("\n") == n
 
     wait_for("its log has all", lambda: says(3))
     r = docker(cluster, "logs", "a1", name)
@@ -199,9 +200,10 @@ def test_run_detached_and_looked_at(cluster, engine):
 
 def test_the_life_of_a_container(cluster, engine):
     """stop, start, restart, pause, unpause, kill, rm: each does what the engine then says."""
-    task = run_detached(cluster, "trap 'exit 7' TERM; while :; do sleep 0.1; done")
+    task = run_detached(cluster, "trap 'exit 7' TERM; echo on; while :; do sleep 0.1; done")
     name = f"nodelink-{task}-1"
     wait_for("it runs", lambda: engine.running(task))
+    wait_for("the trap", lambda: cluster.nl("task", "logs", task).stdout == "on\n")
 
     def state():
         return engine.inspect(name)["State"]
@@ -441,7 +443,8 @@ def test_podman():
 
 
 def test_events_until_interrupted(cluster, engine):
-    p = cluster.spawn("docker", "events", "a1", "--since", "1s", "--filter", "type=container")
+    since = int(time.time())  # the client may start after the container
+    p = cluster.spawn("docker", "events", "a1", "--since", since, "--filter", "type=container")
     seen = []
 
     def read():

@@ -68,6 +68,8 @@ def through_a_kill(cluster, engine, victim, *operation, again=lambda: None):
     # Unbuffered: communicate() does not see what a reader of lines has read ahead.
     p = cluster.spawn("docker", verb, "a1", rest[0], "--task-id", task, *rest[1:], bufsize=0)
     first = b"".join(p.stdout.readline() for _ in range(5))
+    if verb == "run":  # a container can print before the engine has recorded its start
+        wait_for("the recorded start", lambda: engine.running(task))
     heal = kill(cluster, engine, victim)
     again()
     out, err = p.communicate(timeout=90 * SLOW)
@@ -108,7 +110,8 @@ def test_a_run_whose_log_is_not_whole(cluster, engine, log, tmp_path):
     task, last = new_id(), 20000 + N
     script = (
         "seq 1 20000; until [ -e /here/go ]; do sleep 0.1; done; "
-        f"for i in $(seq 20001 {last}); do echo $i; sleep 0.1; done; exit 3"
+        f"for i in $(seq 20001 {last}); do echo $i; sleep 0.1; done; "
+        "until [ -e /here/end ]; do sleep 0.1; done; exit 3"
     )
     p = cluster.spawn(
         "docker", "run", "a1", IMAGE, "--task-id", task, "--network", "none", *flags,
@@ -122,6 +125,7 @@ def test_a_run_whose_log_is_not_whole(cluster, engine, log, tmp_path):
     while not seen or seen[-1] < 20005:
         seen.append(int(p.stdout.readline()))
     cluster.kill("a1", "--supervisor")
+    (tmp_path / "end").touch()
     seen += [int(line) for line in p.stdout]
     assert p.wait(60 * SLOW) == 3
     assert seen == sorted(set(seen)) and seen[:20005] == list(range(1, 20006))

@@ -18,7 +18,7 @@ from harness import BIN, ROOT, SLOW, Cluster, wait_for
 from manual_flags import help_text
 from manual_site import HOSTS
 
-LAST_RELEASE = "7b52d3c"
+LAST_RELEASE = "80b870f"
 PAGE = re.compile(r"README\.md|docs/(getting-started|guides|reference)/[^/]*\.md")
 RULE = re.compile(r"\[([a-z]+(?:-[a-z]+)+)\]")
 COMMANDS = ("run", "cp", "job set", "job edit", "job run", "schedule add", "schedule edit",

@@ -205,8 +205,8 @@ def falls_silent(heartbeat_ms):
 
 
 def test_a_call_leaves_a_node_that_is_reported_gone(node, tmp_path):
-    """The first node confirms no heartbeats and the request is not one that it must answer at once,
-    so only the report can end the call. The report names the node by its address."""
+    """A backup may be silent for a minute, so only the report can end the call. The report names
+    the node by its address."""
 
     def never(_, context):
         hang(context)
@@ -245,11 +245,6 @@ def test_a_stream_behind_one_address_resumes_on_a_new_connection(node, tmp_path)
 
     follow(tmp_path, node("balancer", WatchTask=watch))
     assert peers[0] != peers[1]
-
-
-def test_a_stream_leaves_an_older_node_without_a_quorum(node, tmp_path):
-    first = node("n1", quorum=False, WatchTask=falls_silent(None))
-    follow(tmp_path, first, node("n2", behind=first, WatchTask=finishes))
 
 
 def test_streams_that_nodes_keep_ending_back_off(node, tmp_path):

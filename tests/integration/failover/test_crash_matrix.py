@@ -158,7 +158,12 @@ def begin(w, point, victim):
 @pytest.mark.parametrize("point,victim", CELLS)
 def test_killed(w, point, victim):
     task, script, pids, names, third = begin(w, point, victim)
+    is_watched_in_full = (victim, point) == ("supervisor", "during-output")
+    if is_watched_in_full:  # the watch reads the node's own state, which may lag
+        wait_for("the third node has the start", lambda: w.state(task, third) == "running")
     states = States(w.on(third), task)
+    if is_watched_in_full:
+        wait_for("the watch", lambda: states.seen)
 
     w.kill(pids[victim])
     w.points.go_on(POINTS[point][0])
@@ -175,7 +180,7 @@ def test_killed(w, point, victim):
     check_everywhere(w, task, OUTCOMES.get((victim, point), COMPLETED))
     seen = states.end()
     assert seen[-1] == w.state(task), seen
-    if (victim, point) == ("supervisor", "during-output"):
+    if is_watched_in_full:
         # Taking it down took the grace; that nobody knows its end was said before.
         assert seen == ["running", "unknown", "failed"], seen
 

@@ -308,7 +308,8 @@ def test_agent_lost_fails_its_tasks_and_late_results_change_nothing():
 
 def test_grace_that_is_raised_while_an_agent_is_away():
     """A reload counts for those who are away already: it is what the operator does it for."""
-    with Cluster(nodes=1, agents=1, sets=["unreachable-after=1s", "disconnect-grace=5s"]) as c:
+    sets = ["unreachable-after=1s", f"disconnect-grace={5 * SLOW}s"]
+    with Cluster(nodes=1, agents=1, sets=sets) as c:
         task = c.submit("a1", "sleep 600")
         c.wait_task(task, states={"running"})
         c.kill("a1")
@@ -317,7 +318,7 @@ def test_grace_that_is_raised_while_an_agent_is_away():
         raised = re.sub(r"disconnect-grace = \S+", "disconnect-grace = 1h", conf.read_text())
         conf.write_text(raised)
         os.kill(c.node("n1")["pid"], signal.SIGHUP)
-        time.sleep(7)  # time itself: the grace that it was before, and more
+        time.sleep(5 * SLOW + 2)  # time itself: the grace that it was before, and more
         assert c.task(task)["state"] == "unknown"
 
 

@@ -157,8 +157,12 @@ class Reader:
         return reply.header.index, "GetTask"
 
     def _tasks(self, client, task):
-        reply = client.ListTasks(stubs()["control"].ListTasksRequest(limit=200), timeout=ANSWER_S)
-        found = task in [t.id for t in reply.tasks]
+        request = stubs()["control"].ListTasksRequest(limit=200)
+        reply = page = client.ListTasks(request, timeout=ANSWER_S)
+        # If the answer was delayed, newer tasks can fill the page. Later pages hold older tasks.
+        while not (found := task in [t.id for t in page.tasks]) and page.next_page_token:
+            request.page_token = page.next_page_token
+            page = client.ListTasks(request, timeout=ANSWER_S)
         return reply.header.index if found else 0, "ListTasks"
 
     def _agent(self, client, task):

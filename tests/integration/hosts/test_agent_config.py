@@ -41,10 +41,10 @@ class Host:
         self.process.terminate()
         self.process.wait(30 * SLOW)
 
-    def restart_with(self, text: str) -> None:
+    def restart_with(self, text: str, encoding: str = "utf-8") -> None:
         epoch = self.shown()["epoch"]
         self.stop()
-        self.file.write_text(text)
+        self.file.write_text(text, encoding)
         self.start()
         wait_for("a new connection", lambda: self.shown()["epoch"] > epoch)
 
@@ -143,6 +143,13 @@ def test_start_uses_the_last_working_file(host: Host) -> None:
     host.restart_with(host.good + "docker = off\n")  # a valid file clears the error
     assert host.shown()["config_error"] == ""
     wait_for("the new copy", lambda: "docker = off" in host.copy.read_text())
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-be"])
+def test_a_file_in_utf_16_does_not_lock_the_host_out(host: Host, encoding: str) -> None:
+    host.restart_with(host.good.replace("\n", "\r\n"), encoding)
+    assert "save it as UTF-8" in host.shown()["config_error"]
+    assert host.run().returncode == 0
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="--as needs root")

@@ -86,7 +86,8 @@ def test_readers_leave_room_for_who_watches_the_node(api):
     """Else a load balancer would take a node with many readers for dead."""
     task = submit(api, "sleep 600")
     readers = open_readers(api, task, READERS)
-    for path in ("/readyz", "/metrics", f"/v1/tasks/{task}"):
+    wait_for("ready", lambda: api.get("/readyz", timeout=5).status == 200)
+    for path in ("/metrics", f"/v1/tasks/{task}"):
         assert api.get(path, timeout=5).status == 200
     for path in ("/v1/events", f"/v1/tasks/{task}/events", f"/v1/tasks/{task}/output"):
         refused = api.get(path, timeout=5)

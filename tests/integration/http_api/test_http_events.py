@@ -164,12 +164,12 @@ def test_a_cursor_older_than_what_is_remembered():
 def test_a_browser_through_kills():
     """The same with EventSource itself, in headless Chromium."""
     with Cluster(agents=1, sets=["http-allow-origin=*"]) as cluster:
-        task = submit(Api(cluster, "n1"), LINES % (600, 0.05))
+        task = submit(Api(cluster, "n1"), LINES % (600 * SLOW, 0.05))  # outlasts both kills
         with Page(cluster, task) as page:
             wait_for("the page reads", lambda: len(page.events) > 5, 60)
             kills(cluster, page, 2, page.done.is_set)
             Api(cluster, cluster.leader()).ask("DELETE", f"/v1/tasks/{task}")
-            assert page.done.wait(60), page.events[-3:]
+            assert page.done.wait(60 * SLOW), page.events[-3:]
             page.check()
             end = page.events[-1][2]
             assert sha256(page.output()) == end["stdout_sha256"]

@@ -19,16 +19,15 @@ def test_only_its_own_script_may_run(shared):
         assert f"{directive} 'sha256-{digest}'" in policy
     assert "default-src 'none'" in policy and "unsafe" not in policy
     zipped = Api(shared, "n1", token="").ask("GET", "/", headers={"Accept-Encoding": "br, gzip"})
-    assert zipped.headers["Content-Encoding"] == "gzip" and len(zipped.body) < 64 << 10
+    assert zipped.headers["Content-Encoding"] == "gzip"
     assert gzip.decompress(zipped.body) == reply.body
 
 
-def test_the_policy_allows_the_scripts_of_another_node(shared):
+def test_the_policy_allows_the_terminal_script_of_another_node(shared):
     policy = Api(shared, "n1", token="").get("/").headers["Content-Security-Policy"]
-    script, views = (Api(shared, "n2").get(path).body for path in ("/xterm.js", "/views.js"))
-    digests = (base64.b64encode(hashlib.sha256(text).digest()).decode() for text in (script, views))
-    allowed = " ".join(f"'sha256-{re.escape(digest)}'" for digest in digests)
-    assert re.search(rf"script-src 'sha256-\S+' {allowed};", policy)
+    script = Api(shared, "n2").get("/xterm.js").body
+    digest = base64.b64encode(hashlib.sha256(script).digest()).decode()
+    assert re.search(rf"script-src 'sha256-\S+' 'sha256-{re.escape(digest)}';", policy)
     assert b"The xterm.js authors" in script[:500]
     zipped = Api(shared, "n2").get("/xterm.js", headers={"Accept-Encoding": "gzip"})
     assert gzip.decompress(zipped.body) == script

@@ -142,6 +142,8 @@ def test_merged_audit_log_and_a_stopped_node(cluster: Cluster, vic: str) -> None
     assert Api(cluster, "n2", vic).get("/v1/audit?merge=true").status == 403
     assert api.get("/v1/audit?merge=true&local=true").status == 400
 
+    wait_for("n1 has the lines of the other nodes", lambda: set(ids) <= {
+        line["id"] for line in api.get("/v1/audit?limit=1000").json()["lines"]})
     code = available(Api(cluster, "n3"), "POST", "/v1/login-codes").json()["code"]
     cluster.kill("n3")
     assert set(ids) <= {line["id"] for line in read("limit=1000", ["n3"])["lines"]}

@@ -49,10 +49,11 @@ class Balancer(grpc.GenericRpcHandler):
         if "nlu_" not in dict(context.invocation_metadata()).get("authorization", ""):
             context.abort(grpc.StatusCode.UNAUTHENTICATED, NEEDS_EXCHANGE)
         if method == "WhoAmI":
-            return b"\x12\x03job"  # user = "job"
+            return self.messages["access"].WhoAmIReply(
+                user="job", feature_version=19).SerializeToString()
         members = [{"id": 1, "name": "n1", "grpc_address": "127.0.0.1:1", "gone": True}]
         return self.messages["control"].GetStatusReply(
-            quorum=True, grpc_address="127.0.0.1:2", rules=17, members=members).SerializeToString()
+            quorum=True, grpc_address="127.0.0.1:2", rules=19, members=members).SerializeToString()
 
     def run(self, folder: pathlib.Path, *args: str) -> CompletedProcess[str]:
         return Newcomer(folder / "job", NODELINK_ADDR=self.address, NODELINK_TOKEN=JWT).nl(*args)

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness import DISTANT_CRON, Cluster, wait_for
+from harness import DISTANT_CRON, Cluster
 from http_client import Api
 
 
@@ -38,9 +38,3 @@ def test_a_lock_that_conflicts_with_a_schedule_is_a_warning(cluster: Cluster, ho
         assert saved != strict and "[schedule-conflict]" in text, text
     run = cluster.nl("schedule", "run-now", how).stdout.strip()
     assert cluster.nl("run", "follow", run).returncode == 0
-
-
-def test_a_new_cluster_adopts_its_feature_version_without_a_change() -> None:
-    add = ["user", "add", "https://ci.example.org#main", "--role", "viewer"]
-    with Cluster(nodes=1, agents=0) as new:
-        wait_for("the feature version", lambda: "upgrade" not in new.nl(*add).stderr)

@@ -4,11 +4,12 @@ import json
 import pathlib
 import re
 import subprocess
+import time
 from collections.abc import Iterator
 
 import pytest
 
-from harness import SLOW, Cluster, new_id, wait_for
+from harness import SLOW, Cluster, new_id, stubs, wait_for
 from http_client import Api
 from mock_node import MockNode
 from notifications import YEARLY, add_webhook, do, run_schedule, wait_status
@@ -158,7 +159,7 @@ def test_expired_records_make_the_period_incomplete() -> None:
         assert "No failures" not in do(cluster, "failures")
 
 
-def test_failures_are_listed_by_a_node_without_failure_records(fleet: Cluster) -> None:
+def test_failures_from_before_the_first_record_are_listed(fleet: Cluster) -> None:
     """The client builds the list from runs and tasks, and lists each failure once."""
     mark = new_id("mark")
     fleet.nl("run", "a1,a2", "--batch", "1", "--stop-after", "1", "--", f"exit 3 # {mark} rollout")
@@ -166,9 +167,12 @@ def test_failures_are_listed_by_a_node_without_failure_records(fleet: Cluster) -
              f"test $NODELINK_AGENT_ID = a1 # {mark} keyed")
     fleet.nl("run", "a1", "--", f"exit 4 # {mark} single")
     do(fleet, "run", "a1,a2", "--", f"true # {mark} succeeded")
-    with MockNode(fleet, missing=["ListFailures"]) as node:
+    upgraded_ms = int(time.time() + 3600) * 1000
+    reply = stubs()["failures"].ListFailuresReply(recorded_after_ms=upgraded_ms,
+                                                  complete_after_ms=upgraded_ms)
+    with MockNode(fleet, answers={"ListFailures": reply.SerializeToString()}) as node:
         done = fleet.nl("failures", *node.flags, "-o", "json")
-    assert done.returncode == 0 and "too old to record failures" in done.stderr, done.stderr
+    assert done.returncode == 0 and "predate an upgrade" in done.stderr, done.stderr
     rows = [row for row in json.loads(done.stdout) if mark in row["cmd"]]
     assert [(r["cmd"].split()[-1], r["kind"], r["agents"], r["result"]) for r in rows] == [
         ("single", "task", "a1", "failed"),

@@ -171,8 +171,8 @@ class Watch:
 
 def test_ready_and_health_report(world):
     for name in world.names():
-        status, text = fetch(http(world, name), "/readyz")
-        assert status == 200, text
+        _, text = wait_for(f"{name} is ready",
+                           lambda: (a := fetch(http(world, name), "/readyz"))[0] == 200 and a)
         checks = json.loads(text)["checks"]
         assert set(checks) == {"grpc_port", "raft_port", "quorum", "disk"}
     report = json.loads(fetch(http(world, world.owner("a1")), "/v1/health")[1])
@@ -192,10 +192,13 @@ def test_ready_says_that_the_disk_fails(world):
     def answer():
         return fetch(http(world, name), "/readyz")
 
-    status, text = wait_for("not ready", lambda: (a := answer())[0] == 503 and a)
-    checks = json.loads(text)["checks"]
-    assert "data directory" in checks["disk"]
-    assert checks["quorum"] == checks["grpc_port"] == checks["raft_port"] == "ok"
+    def only_the_disk_fails():  # a stall can make the other checks fail for a moment
+        status, text = answer()
+        checks = json.loads(text)["checks"]
+        return (status == 503 and "data directory" in checks["disk"]
+                and checks["quorum"] == checks["grpc_port"] == checks["raft_port"] == "ok")
+
+    wait_for("only the disk check fails", only_the_disk_fails)
     shutil.rmtree(probe)
     wait_for("ready again", lambda: answer()[0] == 200)
 

@@ -190,7 +190,7 @@ class Shared(Node):
         if not details.method.endswith("/GetStatus"):
             return super().service(details)
         members = [{"id": 1, "name": "n1", "grpc_address": "127.0.0.1:1", "gone": True}]
-        reply = messages().GetStatusReply(quorum=True, grpc_address="127.0.0.1:2", rules=17,
+        reply = messages().GetStatusReply(quorum=True, grpc_address="127.0.0.1:2", rules=19,
                                           members=members)
         return grpc.unary_unary_rpc_method_handler(lambda *_: reply.SerializeToString())
 
@@ -240,14 +240,3 @@ def test_the_client_needs_no_trailers_after_an_early_status(tmp_path):
     with shared(Backup=backup) as node:
         r = nl(tmp_path, [node.address], "backup", tmp_path / "backup")
     assert r.returncode == 1 and "not for you" in r.stderr, r
-
-
-def test_an_older_node_cannot_serve_a_call_for_another_node(tmp_path):
-    def as_released(_, context):
-        if not dict(context.invocation_metadata())["authorization"].startswith("Bearer "):
-            context.abort(grpc.StatusCode.UNAUTHENTICATED, "no token: send authorization")
-        yield messages().SetLogLevelsReply(levels="debug")
-
-    with shared(SetLogLevels=as_released) as node:
-        r = nl(tmp_path, [node.address], "node", "log-level", "n1", "debug")
-    assert r.returncode != 0 and "too old to forward the request" in r.stderr, r

@@ -53,7 +53,6 @@ def wait_healthy(nodes: Nodes) -> None:
 
 
 def add_agent(nodes: Nodes, name: str) -> None:
-    """A change that works even before all nodes have started."""
     agents(nodes)
     nodes.ok("agent", "token", "create", name)
 
@@ -97,7 +96,7 @@ def test_an_empty_node_does_not_elect_an_outdated_one(nodes: Nodes) -> None:
     start(nodes, *current)
     assert agents(nodes) == ["web"]
     rejoin(nodes, "n1")
-    assert "is refused" not in nodes.ok("status")
+    wait_for("no node reports the refusal", lambda: "is refused" not in nodes.ok("status"))
 
 
 def test_two_empty_nodes_do_not_overwrite_the_survivor(nodes: Nodes) -> None:
@@ -134,7 +133,7 @@ def test_the_right_directory_is_accepted_after_an_empty_one(nodes: Nodes) -> Non
     real.rename(nodes.data("n1"))
     nodes.start("n1")
     wait_healthy(nodes)
-    assert "is refused" not in nodes.ok("status")
+    wait_for("no node reports the refusal", lambda: "is refused" not in nodes.ok("status"))
 
 
 def test_a_node_may_start_for_the_first_time_much_later(nodes: Nodes) -> None:

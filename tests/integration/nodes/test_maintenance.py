@@ -68,7 +68,8 @@ def test_backup_of_one_node_restores_all(tmp_path):
         evidence, go = Evidence(tmp_path), tmp_path / "go"
         command = evidence.command("slow", f"until [ -e {go} ]; do sleep 0.1; done")
         slow = cluster.submit("a1", command)
-        cluster.wait_task(slow, states={"running"})
+        wait_for("the follower has the running task",
+                 lambda: cluster.task(slow, addr=cluster.addr(follower))["state"] == "running")
         stop(cluster, follower)
         shutil.copytree(data_dir(cluster, follower), tmp_path / "backup")
         cluster.start(follower)

@@ -195,6 +195,7 @@ def test_moves(nodes):
     nodes.wait_voter("n2", id)
     assert (nodes.data("n2") / "identity").read_text() == identity
     nodes.ok("status", "--wait", "healthy")
+    nodes.kill("n3")  # a running node could create a file again
     shutil.rmtree(nodes.data("n3"))
     shutil.copy(said["file"], nodes.directory / "n3.node")
     assert "holds no data" in nodes.set_up("n3", code=1)

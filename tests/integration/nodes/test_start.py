@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from harness import BIN, ROOT, SLOW, Cluster, adopted, wait_for
+from harness import BIN, ROOT, SLOW, Cluster, adopted, alive, wait_for
 from http_client import Api
 from node_control import config_of, data_dir, digest, start
 from ports import free_port
@@ -331,11 +331,7 @@ def test_terminate_drains(stopped):
     assert (first + out).decode() == "".join(
         f"{i}\n" for i in range(1, 61)
     ) and p.returncode == 0, err
-    wait_for(
-        "ended",
-        lambda: not pathlib.Path(f"/proc/{pid}").exists()
-        or open(f"/proc/{pid}/stat").read().rsplit(")", 1)[1].split()[0] == "Z",
-    )
+    wait_for("ended", lambda: not alive(pid))
     assert stopped.owner("a1") != owner
 
 
@@ -349,7 +345,7 @@ def test_notice_before_a_stop():
         os.kill(c.node(node)["pid"], signal.SIGHUP)
         wait_for("read again", lambda: "configuration reloaded" in c.logs())
         api = Api(c, node)
-        assert api.get("/readyz").status == 200
+        wait_for("ready", lambda: api.get("/readyz").status == 200)
         c.terminate(node)
         wait_for("not ready", lambda: api.get("/readyz").status == 503)
         with api.events("/v1/events?cursor=0-0") as events:

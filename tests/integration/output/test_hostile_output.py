@@ -97,6 +97,8 @@ class Memory:
         """Call this repeatedly, because the client's peak cannot be read after it has exited."""
         with contextlib.suppress(OSError, StopIteration):
             self.peak["client"] = self._kb(self.pids["client"], "VmHWM")
+            # The pages of its program and libraries, about 13 MiB, are there without any output.
+            self.before["client"] = self._kb(self.pids["client"], "RssFile")
 
     def check(self):
         for name in self.pids.keys() - {"client"}:

@@ -257,16 +257,17 @@ def test_an_untested_grpc_is_refused(tmp_path):
     assert "its lib directory has no gRPC" in " ".join(missing.split())
 
 
-def xterm_archives() -> dict[str, str]:
-    files = {"NL_XTERM_ARCHIVE": "xterm-xterm-*", "NL_XTERM_UNICODE_ARCHIVE": "xterm-addon-*"}
+def npm_archives() -> dict[str, str]:
+    files = {"NL_XTERM_ARCHIVE": "xterm-xterm-*", "NL_XTERM_UNICODE_ARCHIVE": "xterm-addon-*",
+             "NL_ESBUILD_ARCHIVE": "esbuild-linux-*"}
     return {name: os.environ.get(name) or str(max((ROOT / ".deps").glob(pattern)))
             for name, pattern in files.items()}
 
 
-def test_xterm_is_verified_and_has_notices(tmp_path):
+def test_npm_packages_are_verified_and_have_notices(tmp_path):
     shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
-    fetch, notices = tmp_path / "scripts/fetch-xterm", [tmp_path / "scripts/notices", "--web"]
-    archives = xterm_archives()
+    fetch, notices = tmp_path / "scripts/fetch-npm", [tmp_path / "scripts/notices", "--web"]
+    archives = npm_archives()
     env = with_programs(tmp_path, {"npm": "exit 1"}) | dict.fromkeys(archives, "")
     assert "or set NL_XTERM_ARCHIVE to a copy" in run(fetch, code=1, env=env)
     for name in archives:
@@ -293,7 +294,7 @@ def test_offline_build_installs_working_programs(tmp_path):
     assert "SHA-256" in cmake("-B", "build", "-DNL_RAFT_ARCHIVE=README.md", code=1)
     cmake("-B", "build", f"-DNL_RAFT_ARCHIVE={archive}", "-DBUILD_TESTING=OFF",
           "-DCMAKE_BUILD_TYPE=RelWithDebInfo", "-DNL_SHARED_DEPS=ON",
-          *(f"-D{name}={path}" for name, path in xterm_archives().items()))
+          *(f"-D{name}={path}" for name, path in npm_archives().items()))
     for unit in json.loads((source / "build/compile_commands.json").read_text()):
         command = unit["command"]
         assert not unit["file"].startswith(f"{source}/tests/"), unit

@@ -96,8 +96,8 @@ class TestRunningCluster:
             (volumes["admin"] / "n1.used").unlink()
             project.compose("up", "-d", "n1", "n2")
             project.compose("up", "-d", "--no-deps", "join-tokens")
-            wait_for("a second attempt to create a token",
-                     lambda: project.docker("logs", "join-tokens").count("not available") > 1, 60)
+            wait_for("a token without n3",
+                     lambda: (project.volumes()["a2-config"] / "join.token").exists(), 60)
             project.compose("up", "-d", "admin", "a1")
             wait_for("a1 is healthy", lambda: project.passes_health_check("a1"), 60)
             project.compose("up", "-d", "--no-deps", "samples")

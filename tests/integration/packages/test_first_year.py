@@ -1,4 +1,4 @@
-"""A cluster's first year: it starts as release a35e927 and is upgraded to this build. A named
+"""A cluster's first year: it starts as the last release and is upgraded to this build. A named
 administrator then follows the maintenance guides in a random order, while tasks run.
 
 The test prints its seed. NL_SEED=N repeats the order and all other choices.
@@ -30,7 +30,7 @@ from virtual_switch import Switch
 
 pytestmark = pytest.mark.skipif(impossible() != "", reason=impossible())
 
-RELEASE = "a35e927"
+RELEASE = "80b870f"
 SERVERS = {f"server-{i}": f"10.66.0.{i}" for i in range(1, 6)}
 HOSTS = {"web-1": "10.66.0.11", "web-2": "10.66.0.12"}
 ADDRESSES = {**SERVERS, **HOSTS, "desk": "10.66.0.50"}  # the administrators work at the desk
@@ -215,16 +215,6 @@ class Year:
         self.run("nodelink schedule add yearly '*' --token-file ci.token "
                  f"--cron '{DISTANT_CRON}' -- true")
 
-    def replace_with_old_release(self) -> None:
-        """This release makes Ann's token the only admin token of the new node."""
-        install(self.machines["server-4"], "nodelinkd")
-        self.run(f"nodelink node replace n3 n4={SERVERS['server-4']}")
-        del self.nodes["n3"]
-        self.last_node = 4
-        self.start_node("n4", "server-4")
-        ann = sha256(self.current["ann"][1].encode())
-        assert settings(self.server("n4"))["admin-token-sha256"] == ann
-
     def upgrade_nodes(self) -> None:
         def next_node() -> str | None:
             ask = read("upgrades", "^nodelink node upgrade-check")
@@ -238,14 +228,6 @@ class Year:
         self.run("apt-get install ./nodelink_*.deb ./nodelinkd_*.deb")
         self.wait_healthy()
         assert {node["version"] for node in self.json("version")["nodes"]} == {new_version()}
-
-        # The guide says to copy these settings from an original node.
-        differing = re.search(r"differ between .*: (.*)\. Next", self.notes())
-        assert differing, self.notes()
-        keys = differing[1].split(", ")
-        assert set(keys) == {"admin-token-sha256", "retention-time", *RAFT_TIMING}
-        configure(self.server("n4"), {key: settings(self.server("n1"))[key] for key in keys})
-        sh(self.server("n4"), read("nodes", "^systemctl restart"))
 
     # ---- rotations
 
@@ -356,7 +338,7 @@ class Year:
         self.retire("ann")
 
     def upgrade_agents(self) -> None:
-        assert {agent["version"] for agent in self.json("agent list")} == {"0.1.0"}
+        assert new_version() not in {agent["version"] for agent in self.json("agent list")}
         self.run("cp nodelink-agent_*.deb nodelink-agent.deb")
         self.run(read("upgrades", "^nodelink agent upgrade .*--all$"))
         found = {(a["version"], a["restart_pending"]) for a in self.json("agent list")}
@@ -537,7 +519,6 @@ def test_first_year(year: Year) -> None:
         year.set_up()
         year.start_load("load-")
         with year.long_task("web-1", "all-year"):
-            year.replace_with_old_release()
             for step in ("upgrade_nodes", *steps):
                 print(time.strftime("%T", time.gmtime()), step, year.nodes, flush=True)
                 with year.long_task("web-2", f"during-{step}", tracked=step != "restore"):

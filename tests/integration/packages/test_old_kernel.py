@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from disk_faults import Inject
-from harness import BIN, SLOW, Cluster, alive, wait_for
+from harness import BIN, SLOW, Cluster, alive, open_files, wait_for
 
 # The calls that were added after Linux 4.18 have the same numbers on x86-64 and arm64.
 FIRST_NEW_CALL = 424
@@ -93,14 +93,10 @@ def test_a_node_without_kernel_aio_syncs_its_log():
         assert c.nl("job", "show", "kept").returncode == 0
         pid = c.node("n1")["pid"]
         assert "[aio]" not in pathlib.Path(f"/proc/{pid}/maps").read_text()
-        segments = [path for path in open_files(pid) if "/raft/open-" in path]
+        segments = [path for path in open_files(pid).values() if "/raft/open-" in path]
         assert segments
         with Inject(pid, "fdatasync:error=EIO", paths=segments):
             assert c.nl("job", "set", "unsynced", "--timeout", "3s", "--", "true").returncode != 0
-
-
-def open_files(pid):
-    return [os.path.realpath(fd) for fd in pathlib.Path(f"/proc/{pid}/fd").iterdir()]
 
 
 @pytest.mark.parametrize("heir", ["link", "supervisor"])
@@ -122,7 +118,9 @@ def test_inherited_descriptors_are_not_passed_on(cluster, tmp_path, heir):
         r = cluster.nl("run", heir, "--wait-for-agent", "1m", "--", "ls", "-l", "/proc/self/fd/")
         assert r.returncode == 0 and "pipe:" in r.stdout, r.stderr
         assert str(leak) not in r.stdout
-        held = open_files(int((state / "supervisor.pid").read_text())).count(str(leak))
+        files = open_files(int((state / "supervisor.pid").read_text()))
+        assert files
+        held = list(files.values()).count(str(leak))
         assert held == (len(fds) if heir == "supervisor" else 0)
     finally:
         link.send_signal(signal.SIGQUIT)

@@ -18,7 +18,7 @@ SETS = [
     f"leaderless-grace={SLOW}s",  # longer than an election
     "unreachable-after=1s",
     "disconnect-grace=3s",
-    "agent-ping-interval=1s",
+    f"agent-ping-interval={SLOW}s",  # a fake agent must answer a ping within this time
 ]
 S = grpc.StatusCode
 
@@ -182,10 +182,11 @@ def test_full_agent_gets_no_more_and_what_waits_can_be_cancelled(cluster):
     rest = [t for t in tasks if t != tasks[3]]
 
     def all_finished():
-        for task in list(agent.starts):
-            if not agent.jobs[task].result:
+        jobs = dict(agent.jobs)  # finishing one starts the next
+        for task, job in jobs.items():
+            if not job.result:
                 agent.finish(task)
-        return len(agent.starts) >= len(rest)
+        return len(jobs) >= len(rest)
 
     wait_for("each has had its turn", all_finished)
     for task in rest:
@@ -370,15 +371,23 @@ def test_leader_that_stops_sends_its_agents_away(cluster):
 def test_node_without_quorum_says_so(cluster):
     """Guarantees P4 (linearizable reads) and P13 (errors state the outcome): a node without a
     quorum reports that to submitters, readers and its agents."""
+    def answer_to(call):
+        """The node answers shortly before the call's deadline, so a stall can make it too late."""
+        def in_time():
+            code, text = refusal(call)
+            return code != S.DEADLINE_EXCEEDED and (code, text)
+
+        return wait_for("an answer before the deadline", in_time)
+
     survivor, *rest = cluster.names()
     agent = JournalAgent(cluster, "q1").join(survivor)
     for node in rest:
         cluster.kill(node)
     wait_for("no leader", lambda: not status(cluster, survivor).leader_id)
-    code, text = refusal(lambda: submit(cluster, survivor, "q1", timeout=2))
+    code, text = answer_to(lambda: submit(cluster, survivor, "q1", timeout=2))
     assert code == S.UNAVAILABLE and text.startswith(("failed: no quorum", "unknown: ")), text
     get = cluster.control(survivor).GetAgent
-    code, text = refusal(lambda: get(C.GetAgentRequest(agent_id="q1"), timeout=2))
+    code, text = answer_to(lambda: get(C.GetAgentRequest(agent_id="q1"), timeout=2))
     assert code == S.UNAVAILABLE and text.startswith("failed: no quorum"), text
     reply = get(C.GetAgentRequest(agent_id="q1", read=C.ReadOptions(stale=True)))
     assert reply.header.stale and reply.agent.id == "q1"

@@ -204,7 +204,7 @@ def test_the_client_needs_no_watch_for_each_host(cluster, fleet_run):
     assert "WatchRun" in node.called and node.called.count("WatchTask") < FLEET
 
 
-def test_an_older_node_gives_the_same_result(cluster):
+def test_polling_gives_the_same_result_as_the_stream(cluster):
     run = create(cluster, MIXED)
     watch(cluster, run)
     results = []

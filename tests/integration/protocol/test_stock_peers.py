@@ -2,6 +2,7 @@
 
 import base64
 import json
+import os
 import re
 import subprocess
 
@@ -102,6 +103,17 @@ def follow(cluster, task, agent_id, node, command):
     return cluster.spawn("run", agent_id, *args, text=True)
 
 
+def wait_for_output(process, text):
+    os.set_blocking(process.stdout.fileno(), False)
+    seen = bytearray()
+
+    def has_printed():
+        seen.extend(process.stdout.read() or b"")
+        return seen.decode() == text
+
+    wait_for("its output", has_printed)
+
+
 @pytest.mark.parametrize("nodes", ["n1 n2", "n1 n2 n1", "n1 n1", "n2 n3 n1"])
 def test_stock_agent_changes_its_node(cluster, tmp_path, nodes):
     """P5: what each node was given comes out of all of them, and none says that it is all."""
@@ -131,14 +143,20 @@ def test_stock_agents_node_dies_under_a_task(tmp_path):
     with Cluster(agents=0) as cluster, stock_agent(cluster, "n1", "s1", tmp_path) as agent:
         connected(cluster, "s1")
         task = new_id()
-        reader = follow(cluster, task, "s1", "n3", in_parts(tmp_path, ["more"]))
-        wait_for("its output", lambda: cluster.nl("logs", task).stdout == lines(1, 50))
+        command = in_parts(tmp_path, ["more"])
+        args = ["--task-id", task, "--addr", cluster.addr("n3"), "--", command]
+        early = cluster.spawn("run", "s1", *args, bufsize=0)
+        # Only the reader's own output shows that it has these lines before their node dies.
+        wait_for_output(early, lines(1, 50))
         cluster.kill("n1")
+        late = follow(cluster, task, "s1", "n3", command)
         wait_for("n2 takes it", lambda: cluster.nl("status").returncode == 1)
         move(cluster, agent, "s1", "n2")
         (tmp_path / "more").touch()
-        result = json.loads(reader.communicate(timeout=60 * SLOW)[0])
-        assert (result["stdout"], result["output_complete"]) == (lines(1, 100), False)
+        out, err = early.communicate(timeout=60 * SLOW)
+        assert out.decode() == lines(51, 100) and b"are gone" in err
+        result = json.loads(late.communicate(timeout=60 * SLOW)[0])
+        assert (result["stdout"], result["output_complete"]) == (lines(51, 100), False)
         r = cluster.nl("logs", task, "--addr", cluster.addr("n3"))
         assert r.stdout == lines(51, 100) and "are gone" in r.stderr
         cluster.start("n1")
@@ -148,6 +166,7 @@ def test_stock_agent_gets_only_what_it_knows(cluster, tmp_path):
     with stock_agent(cluster, "n2", "s2", tmp_path) as agent:
         connected(cluster, "s2")
         assert cluster.nl("run", "s2", "--", "true").returncode == 0
+        agent.wait(event="request")  # a thread reads its output, possibly after the result
         assert {e["kind"] for e in agent.of(event="request")} == {"shell_execute"}
 
 

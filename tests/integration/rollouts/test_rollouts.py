@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from harness import BIN, SLOW, Cluster, new_id, wait_for
+from harness import BIN, SLOW, Cluster, new_id, wait_for, with_enough_time
 from http_client import Api
 from reboots import boot, power_off
 from run_helpers import Journal, begin, read_until, run, show, states, until, wait_run
@@ -200,9 +200,14 @@ def test_a_host_is_done_when_it_is_verified(fleet, journal, tmp_path):
 
 
 def test_the_last_host_is_verified_too(fleet):
-    verify = ["--verify", "echo port closed; false", "--verify-timeout", "4s"]
-    code, report, tasks = run(fleet, "a1", *verify, "--", "true")
-    assert fleet.nl("logs", f"{report['run']}-1-verify").stdout == "port closed\n"
+    def verify(limit):
+        flags = ["--verify", "echo port closed; false", "--verify-timeout", limit]
+        code, report, tasks = run(fleet, "a1", *flags, "--", "true")
+        return code, report, tasks, fleet.nl("logs", f"{report['run']}-1-verify").stdout
+
+    # The time limit can stop the last attempt before it has printed anything.
+    code, report, tasks, output = with_enough_time(verify, lambda result: result[-1], seconds=4)
+    assert output == "port closed\n"
     assert code == 1 and tasks["a1"]["outcome"] == "failed"
     assert f"task {report['run']}-1-verify" in tasks["a1"]["note"]
     assert states(fleet, report["run"]) == {"a1": "failed"}
@@ -265,8 +270,8 @@ def test_a_host_that_stays_down_stops_a_rolling_reboot(fleet, journal):
 def test_an_interrupt_without_quorum_is_repeated(journal):
     with Cluster(agents=2) as cluster:
         client = cluster.spawn("run", "--all", "--batch", "1", "--patience", "5m", "--",
-                               journal.command("sleep 600"))
-        wait_for("the first host", journal.begun)
+                               journal.command("echo began; sleep 600"))
+        assert b"began" in client.stdout.readline()  # the client knows that the run exists
         cluster.kill("n2")
         cluster.kill("n3")
         client.send_signal(signal.SIGTERM)

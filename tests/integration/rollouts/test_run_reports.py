@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from harness import Cluster, wait_for
+from harness import Cluster, wait_for, with_enough_time
 from rollout_fleet import Fleet
 
 
@@ -63,9 +63,15 @@ def test_logs_prints_the_tasks_in_the_order_of_their_start(f):
 
 def test_a_failed_verify_suggests_its_output_and_a_rollback(f):
     flags = ["run", "a1,a2", "--batch", "1", "--verify", "echo unwell; false",
-             "--verify-timeout", "1s", "--"]
-    said = f.refused(*flags, "true")
+             "--verify-timeout"]
+
+    def suggested_output(said):
+        return f.nl("logs", re.search(r"Next: .* nodelink logs (\S+)", said)[1])
+
+    said = with_enough_time(lambda limit: f.refused(*flags, limit, "--", "true"),
+                            lambda said: suggested_output(said).stdout)
     assert "roll back" in said and "--retry-failed" in said
-    assert "unwell" in f.ok("logs", re.search(r"Next: .* nodelink logs (\S+)", said)[1])
-    said = f.refused(*flags, "false")
+    logs = suggested_output(said)
+    assert logs.returncode == 0 and "unwell" in logs.stdout, logs
+    said = f.refused(*flags, "1s", "--", "false")
     assert "Next: fix the cause" in said and "roll back" not in said

@@ -8,14 +8,12 @@ import signal
 import pytest
 
 from harness import BIN, SLOW, Cluster, new_id, wait_for
-from mock_node import MockNode
 from proxy import Proxy
-from run_helpers import Journal, begin, show, states, wait_run
+from run_helpers import Journal, OversizedNode, begin, show, states, wait_run
 
 AGENTS = 8
 FLEET = [f"a{n + 1}" for n in range(AGENTS)]
 ALL = f"a[1-{AGENTS}]"
-CREATE_RUN = ["CreateRun", "CreateExtendedRun"]
 
 
 @pytest.fixture(scope="module")
@@ -212,35 +210,35 @@ def wait_for_message(client, text):
 
 
 def outcomes(result):
-    return {task["agent"]: task["outcome"] for task in result["tasks"]}
+    return {task["agent"]: task["outcome"] for task in result["tasks"]
+            if task["agent"] != OversizedNode.AGENT}
 
 
 def test_the_client_continues_after_agents_that_cannot_start(cluster, journal):
-    """If the node cannot create runs, the client submits the tasks itself."""
+    """If a run is too large for the cluster, the client submits the tasks itself."""
     key = ["--idempotency-key", new_id("key")]
     assert cluster.nl("run", "a1,a4", *key, "--", "true").returncode == 0
     assert cluster.nl("agent", "token", "create", "a11").returncode == 0
     assert cluster.nl("agent", "pause", "a2").returncode == 0
     try:
-        with MockNode(cluster, missing=CREATE_RUN) as node:
-            done = cluster.nl("run", "a[1-3],a11", *node.flags, *key, "--parallel", "1",
+        with OversizedNode(cluster) as node:
+            done = cluster.nl("run", "a[1-3],a11,big=1", *node.flags, *key, "--parallel", "1",
                               "--wait-for-agent", "0", "--", journal.command())
         assert not cluster.open_work()  # no task waits to start later
     finally:
         assert cluster.nl("agent", "resume", "a2").returncode == 0
-    assert done.returncode == 1 and "1 of 4 succeeded" in done.stderr, done.stderr
-    assert "cannot take over this run because a node is too old" in done.stderr
+    assert done.returncode == 1 and "1 of 5 succeeded" in done.stderr, done.stderr
+    assert "cannot take over this run because it is too large" in done.stderr
     rows = {line.split()[0]: line for line in done.stderr.splitlines() if line}
     for agent, cause in ("a1", "used for another request"), ("a2", "paused"), ("a11", "offline"):
         assert "not_started" in rows[agent] and cause in rows[agent], done.stderr
     assert journal.begun() == {"a3"}
 
 
-@pytest.mark.parametrize("stalled", [{}, {"SubmitTask": 0, "SubmitInputTask": 0}],
-                         ids=["following", "submitting"])
+@pytest.mark.parametrize("stalled", [{}, {"SubmitTask": 0}], ids=["following", "submitting"])
 def test_ctrl_c_cancels_the_tasks_that_the_client_submitted(cluster, journal, stalled):
-    with MockNode(cluster, missing=CREATE_RUN, stalled=stalled) as node:
-        client = cluster.spawn("run", "a[1-4]", *node.flags, "--parallel", "2", "-o", "json",
+    with OversizedNode(cluster, stalled=stalled) as node:
+        client = cluster.spawn("run", "a[1-4],big=1", *node.flags, "--parallel", "2", "-o", "json",
                                "--", journal.command("sleep 600"), bufsize=0)
         wait_for("two tasks run", lambda: len(journal.begun()) == 2)
         client.send_signal(signal.SIGINT)
@@ -256,8 +254,8 @@ def test_ctrl_c_cancels_the_tasks_that_the_client_submitted(cluster, journal, st
 
 def test_the_client_reports_a_task_that_it_could_not_cancel(cluster, journal, tmp_path):
     command = journal.command(f"until [ -e {tmp_path}/gate ]; do sleep 0.05; done")
-    with MockNode(cluster, missing=[*CREATE_RUN, "CancelTask"]) as node:
-        client = cluster.spawn("run", "a1,a2", *node.flags, "--parallel", "1", "-o", "json",
+    with OversizedNode(cluster, missing=["CancelTask"]) as node:
+        client = cluster.spawn("run", "a1,a2,big=1", *node.flags, "--parallel", "1", "-o", "json",
                                "--", command, bufsize=0)
         wait_for("the first task runs", journal.begun)
         client.send_signal(signal.SIGINT)

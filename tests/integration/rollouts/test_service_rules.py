@@ -10,6 +10,9 @@ from harness import Cluster, wait_for
 from http_client import Api
 
 VERSION = '"$NODELINK_PARAM_VERSION"'
+# A healthy host must pass despite a stall. An unhealthy one fails after 3 s, because its fourth
+# attempt would start too late.
+VERIFY_TIMEOUT = ["--verify-timeout", "7s"]
 
 
 @pytest.fixture(scope="module")
@@ -31,7 +34,7 @@ def job_of(lb: Balancer) -> str:
 
 
 def verify(lb: Balancer) -> list[str]:
-    return ["--verify", lb.command("verify"), "--verify-timeout", "2s"]
+    return ["--verify", lb.command("verify"), *VERIFY_TIMEOUT]
 
 
 def save_deploy(lb: Balancer, *rules: str, batch: str = "2") -> str:
@@ -198,7 +201,7 @@ def test_a_weaker_check_is_not_enough(lb: Balancer) -> None:
 
 
 def test_the_recheck_keeps_its_parameters(lb: Balancer) -> None:
-    save_deploy(lb, "--verify", lb.command("verify", VERSION), "--verify-timeout", "2s")
+    save_deploy(lb, "--verify", lb.command("verify", VERSION), *VERIFY_TIMEOUT)
     break_hosts(lb, "verify", "a1", args=("version=7",))
     lb.unset("fail-verify-a1")
     restart(lb, "--param", "version=other", "--check", f"true {VERSION}")

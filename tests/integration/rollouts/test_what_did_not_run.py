@@ -14,6 +14,7 @@ import pytest
 from harness import DISTANT_CRON, SLOW, Cluster, Evidence, new_id, stubs, wait_for
 from http_client import Api
 from mock_node import MockNode
+from run_helpers import OversizedNode
 
 
 @pytest.fixture(scope="module")
@@ -98,12 +99,13 @@ def test_only_some_hosts_are_replayed(cluster: Cluster, mode: str) -> None:
         assert [replay_of(task) for task in result["tasks"]] == [(True, created), (None, None)]
         return
     if mode == "without a run":
-        with MockNode(cluster, missing=["CreateRun", "CreateExtendedRun"]) as old:
-            code, lines = merged(cluster, "run", "a1,a2", *old.flags, *rest)
+        with OversizedNode(cluster) as node:
+            code, lines = merged(cluster, "run", "a1,a2,big=1", *node.flags, *rest)
     else:
         code, lines = merged(cluster, "run", "a1,a2", *([mode] if "-" in mode else []), *rest)
     notes = [i for i, line in enumerate(lines) if "replayed" in line]
-    assert code == 0 and "1 of 2 hosts (a1)" in lines[-1], lines
+    status, hosts = (1, 3) if mode == "without a run" else (0, 2)
+    assert code == status and f"1 of {hosts} hosts (a1)" in lines[-1], lines
     assert all(stamp(created) in lines[i] for i in notes), lines
     assert not any(re.search(r"\ba2\b", lines[i]) for i in notes), lines
     assert notes[0] < next(i for i, line in enumerate(lines) if line.startswith("a1") or
@@ -171,18 +173,6 @@ def test_the_retry_after_a_lost_reply_is_no_replay(cluster: Cluster, hosts: str)
                           "echo out")
     assert done.returncode == 0 and len(replies) == 2, done
     assert "out" in done.stdout and "replayed" not in done.stderr
-
-
-def test_an_older_node_does_not_report_the_time(cluster: Cluster) -> None:
-    def drop_the_time(data: bytes, _: Any) -> bytes:
-        reply = stubs()["control"].SubmitTaskReply.FromString(data)
-        reply.created_ms = 0
-        return bytes(reply.SerializeToString())
-
-    task = cluster.submit("a1", "true")
-    with RewritingNode(cluster, drop_the_time) as node:
-        done = cluster.nl("run", "a1", *node.flags, "--task-id", task, "-o", "json", "--", "true")
-    assert replay_of(json.loads(done.stdout)) == (True, cluster.task(task)["created_ms"])
 
 
 # ---- default limits

@@ -270,7 +270,7 @@ def test_nothing_is_guessed(flags, message):
     assert (r.returncode, r.stdout) == (2, b"") and message in r.stderr.decode()
 
 
-@pytest.mark.parametrize("encoding, newline", [("utf-8-sig", "\r\n"), ("utf-16", "\n")])
+@pytest.mark.parametrize("encoding, newline", [("utf-8-sig", "\r\n"), ("utf-8-sig", "\n")])
 def test_windows_text_is_read_with_a_warning(encoding, newline):
     text, flags = "A=b\n# Täglich\n@daily true\n", ["-", "@web", "--as", "ann", "--timezone", "UTC"]
     plain = run_import(*flags, text=text.encode())

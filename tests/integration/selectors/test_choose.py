@@ -282,6 +282,8 @@ def test_interrupted(cluster, tmp_path):
     wait_for("two end", lambda: len([
         t for t in cluster.json("task", "list", "--agent", "a[1-3]", "--limit", 3)
         if t["cmd"] == command and t["state"] == "completed"]) == 2)
+    (sleeper,) = cluster.json("task", "list", "--agent", "a2", "--limit", 1)
+    wait_for("the output of a2", lambda: cluster.nl("logs", sleeper["id"]).stdout == "began\n")
     p.send_signal(signal.SIGINT)
     out, errors = p.communicate(timeout=30 * SLOW)
     assert p.returncode == 1

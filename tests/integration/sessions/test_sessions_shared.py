@@ -27,13 +27,20 @@ def shell(cluster, agent="a1", *args, **kw):
 
 def attached(cluster, task, *args):
     """Returns the attached clients that `session list` reports for the task."""
-    (found,) = [t["attached"] for t in cluster.json("session", "list", *args) if t["id"] == task]
-    return found
+    def answer():
+        (found,) = [t for t in cluster.json("session", "list", *args) if t["id"] == task]
+        return found["attached"]
+
+    return wait_for("the agent's answer", answer)  # the client waits only 2 s for it
 
 
 def row(cluster, task):
-    (line,) = [x for x in cluster.nl("session", "list").stdout.splitlines() if x.startswith(task)]
-    return line
+    def answer():
+        lines = cluster.nl("session", "list").stdout.splitlines()
+        (line,) = [x for x in lines if x.startswith(task)]
+        return "?" not in line.split() and line
+
+    return wait_for("the agent's answer", answer)
 
 
 def recording(cluster, task, code=0):
@@ -67,7 +74,13 @@ def test_who_is_there(cluster):
                 assert there["clients"][0]["typed_ms_ago"] <= (time.monotonic() - before) * 1000 + 1
                 assert there["clients"][1]["typed_ms_ago"] is None
                 assert there["alone_ms"] is None
-            assert "(types), " in row(cluster, task) and "(watches)" in row(cluster, task)
+
+            def is_shown_as_typing():  # only for 5 s after a key
+                first.type("x")
+                return "(types), " in row(cluster, task)
+
+            wait_for("the typing client", is_shown_as_typing)
+            assert "(watches)" in row(cluster, task)
         first.wait("nobody else is attached now")
         first.type("\r~d")
         assert first.end() == 0
@@ -109,7 +122,11 @@ def test_an_agent_that_does_not_answer(cluster):
     with held, other:
         cluster.local("pause", "a1")
         try:
-            answers = {t["id"]: t["attached"] for t in cluster.json("session", "list")}
+            def listed():
+                found = {t["id"]: t["attached"] for t in cluster.json("session", "list")}
+                return found[two] and found
+
+            answers = wait_for("the answer of a2", listed)
             assert answers[one] is None
             assert len(answers[two]["clients"]) == 1
         finally:

@@ -118,7 +118,6 @@ ROUTES = {
     ("POST", "/v1/login/sso/begin"): (PUBLIC, lambda a, t: ("/v1/login/sso/begin", {})),
     ("POST", "/v1/login/sso"): (PUBLIC, lambda a, t: ("/v1/login/sso", {})),
     ("POST", "/v1/login/code"): (PUBLIC, lambda a, t: ("/v1/login/code", {})),
-    ("GET", "/views.js"): (ANYBODY, lambda a, t: ("/views.js", None)),
     ("GET", "/xterm.js"): (ANYBODY, lambda a, t: ("/xterm.js", None)),
     ("GET", "/"): (PUBLIC, lambda a, t: ("/", None)),
     ("GET", "/v1/openapi.json"): (PUBLIC, lambda a, t: ("/v1/openapi.json", None)),

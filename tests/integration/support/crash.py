@@ -160,7 +160,7 @@ class World:
             if place:
                 return place
             # All agents are at the leader: somebody else has to lead.
-            leader = self.leader()
+            leader = wait_for("a leader", self.leader)
             pid = self.node_pid(leader)
             os.kill(pid, signal.SIGSTOP)
             try:

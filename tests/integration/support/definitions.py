@@ -6,7 +6,7 @@ import threading
 from typing import Any
 
 import grpc
-from harness import Cluster, stubs, wait_for
+from harness import SLOW, Cluster, stubs, wait_for
 
 KINDS = ["groups", "jobs", "targets", "roles", "users", "mappings", "schedules"]
 EMPTY = {kind: [] for kind in KINDS}
@@ -83,7 +83,7 @@ class Relay(grpc.GenericRpcHandler):
         # After a restart of the node, gRPC may still be waiting to connect again.
         grpc.channel_ready_future(self.channel).result(60)
         self.server.start()
-        return ["--addr", self.address, "--timeout", "3s"]
+        return ["--addr", self.address, "--timeout", f"{3 * SLOW}s"]
 
     def __exit__(self, *_):
         self.server.stop(None).wait()

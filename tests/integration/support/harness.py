@@ -672,6 +672,25 @@ def alive(pid):
         return False
 
 
+def open_files(pid: int) -> dict[int, str]:
+    """Returns the target of each descriptor. The process may close files or exit meanwhile."""
+    files = {}
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        for descriptor in pathlib.Path(f"/proc/{pid}/fd").iterdir():
+            with contextlib.suppress(FileNotFoundError):
+                files[int(descriptor.name)] = os.readlink(descriptor)
+    return files
+
+
+def thread_names(pid: int) -> list[str]:
+    """Threads may exit meanwhile."""
+    names = []
+    for thread in pathlib.Path(f"/proc/{pid}/task").iterdir():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            names.append((thread / "comm").read_text().rstrip("\n"))
+    return names
+
+
 def wait_until_listening(pid: int) -> None:
     """Waits until a node accepts TCP connections or has exited. On a busy disk, that takes longer
     than a client keeps trying. It does not connect, because the node would log and count that."""

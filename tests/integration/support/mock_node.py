@@ -7,14 +7,15 @@ import grpc
 
 
 class MockNode(grpc.GenericRpcHandler):
-    """Forwards calls to n1, except for the methods in `missing`, which an older node lacks.
+    """Forwards calls to n1, except for the methods in `missing`, which it refuses.
 
     `called` lists the methods of all calls so far. A method in `stalled` maps to the number of
-    reply bytes that each call delivers at once. The rest waits until `resume` is set.
+    reply bytes that each call delivers at once. The rest waits until `resume` is set. A method in
+    `answers` maps to the packed reply that the mock gives itself.
     """
 
-    def __init__(self, cluster, missing=(), stalled=None):
-        self.missing, self.stalled = missing, stalled or {}
+    def __init__(self, cluster, missing=(), stalled=None, answers=None):
+        self.missing, self.stalled, self.answers = missing, stalled or {}, answers or {}
         self.called, self.waiting, self.resume = [], [], threading.Event()
         self.channel = cluster.channel("n1")
         self.server = grpc.server(concurrent.futures.ThreadPoolExecutor(32), handlers=[self])
@@ -25,6 +26,8 @@ class MockNode(grpc.GenericRpcHandler):
         self.called.append(method)
         if method in self.missing:
             return None  # UNIMPLEMENTED
+        if method in self.answers:
+            return grpc.unary_unary_rpc_method_handler(lambda *_: self.answers[method])
 
         def forward(requests, context):
             token = [x for x in details.invocation_metadata if x.key == "authorization"]

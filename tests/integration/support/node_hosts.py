@@ -17,7 +17,7 @@ QUICK = ["--set", "node-down-after=1s", "--set", "rebalance-after=1s"]
 class Nodes:
     """A cluster that `nodelinkd init` creates with one node, n1, and an agent."""
 
-    def __init__(self, root, names=("n1",)):
+    def __init__(self, root, names=("n1",), stopped=()):
         self.root, self.directory, self.running, self.agent = root, root / "prod", {}, None
         self.places = {}
         env = {**os.environ, "XDG_CONFIG_HOME": str(root / "config")}
@@ -29,8 +29,12 @@ class Nodes:
         try:
             for name in names:
                 self.set_up(name)
-                self.start(name)
-            self.ok("status", "--wait", "healthy", "--timeout", "30s")
+                if name not in stopped:
+                    self.start(name)
+            if stopped:
+                wait_for("a quorum", lambda: self.nodelink("agent", "list").returncode == 0)
+            else:
+                self.ok("status", "--wait", "healthy", "--timeout", "30s")
         except BaseException:
             self.close()
             raise

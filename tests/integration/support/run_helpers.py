@@ -1,8 +1,11 @@
 """Starts runs, follows them, and reads what their commands recorded."""
 
 import json
+from typing import Any
 
-from harness import wait_for
+import grpc
+from harness import stubs, wait_for
+from mock_node import MockNode
 
 
 class Journal:
@@ -65,3 +68,20 @@ def read_until(process, text):
         assert line, f"the client ended without saying {text!r}: {said}"
         said += line.decode() if isinstance(line, bytes) else line
     return said
+
+
+class OversizedNode(MockNode):
+    """Adds a made-up agent to each list of agents. Its name alone is too large for a run, so the
+    client submits the tasks itself. Select it with "big=1". Its task never starts."""
+
+    AGENT = "z" * (2 << 20)
+
+    def service(self, details: Any) -> Any:
+        handler = super().service(details)
+        if not details.method.endswith("/ListAgents"):
+            return handler
+        agent = stubs()["control"].ListAgentsReply(agents=[
+            {"id": self.AGENT, "has_token": True, "labels": [{"key": "big", "value": "1"}]}])
+        return grpc.stream_stream_rpc_method_handler(lambda requests, context: (
+            reply + agent.SerializeToString()
+            for reply in handler.stream_stream(requests, context)))

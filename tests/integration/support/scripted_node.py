@@ -26,7 +26,7 @@ class Node(grpc.GenericRpcHandler):
         if self.behind and set(self.behind.calls) <= {"GetStatus"}:
             context.abort(grpc.StatusCode.UNAVAILABLE, "failed: starting")
         members = [dict(member, gone=True) for member in self.gone]
-        yield messages().GetStatusReply(quorum=self.quorum, members=members)
+        yield messages().GetStatusReply(quorum=self.quorum, rules=19, members=members)
 
     def service(self, details):
         method = details.method.rpartition("/")[2]
@@ -53,7 +53,7 @@ def nl(home, addresses, *args):
 
 
 def who(node, _):
-    yield messages().WhoAmIReply(header={"node": node.name})
+    yield messages().WhoAmIReply(header={"node": node.name}, feature_version=19)
 
 
 def hang(context):

@@ -47,8 +47,11 @@ class Host:
         """Returns the process that holds a lock file. The pid in the file may be outdated."""
         st = (self.disk / name).stat()
         file = f"{os.major(st.st_dev):02x}:{os.minor(st.st_dev):02x}:{st.st_ino}"
-        locks = map(str.split, pathlib.Path("/proc/locks").read_text().splitlines())
-        return next((int(words[4]) for words in locks if words[5] == file), None)
+        for _ in range(5):  # one reading can omit a lock while other processes release theirs
+            for words in map(str.split, pathlib.Path("/proc/locks").read_text().splitlines()):
+                if words[5] == file:
+                    return int(words[4])
+        return None
 
     def kill(self, lock: str, how: int = signal.SIGKILL) -> None:
         pid = wait_for(f"a holder of {lock}", lambda: self.holder(lock))

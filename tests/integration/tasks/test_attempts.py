@@ -314,7 +314,7 @@ def test_finish_by(fast, evidence, tmp_path):
             "run",
             "a1",
             "--finish-by",
-            "3s",
+            f"{3 * SLOW}s",
             "--attempts",
             50,
             "--retry-delay",
@@ -328,9 +328,9 @@ def test_finish_by(fast, evidence, tmp_path):
     took = time.monotonic() - begun
     t = fast.task(task)
     assert r.returncode == 124 and t["state"] == "timed_out", r.stderr
-    assert 2.9 <= took
+    assert 3 * SLOW - 0.1 <= took
     assert t["attempt"] == evidence.starts()["k"] == 2
-    assert t["finish_deadline_ms"] == t["created_ms"] + 3000
+    assert t["finish_deadline_ms"] == t["created_ms"] + 3000 * SLOW
     assert not processes_with(f"NODELINK_TASK_ID={task}")
 
 
@@ -404,6 +404,8 @@ def test_concurrency_limit(fast, evidence, go):
     """An agent runs as many tasks at once as it says; the others wait their turn."""
     tasks = [fast.submit("a1", evidence.command(f"k{n}", until(go))) for n in range(5)]
     wait_for("two run", lambda: len(evidence.starts()) == 2)
+    for t in tasks[:2]:  # a command starts before the cluster learns of it
+        fast.wait_task(t, states={"running"})
     states = [fast.task(t)["state"] for t in tasks]
     assert states.count("dispatched") == 3, states
     assert fast.json("agent", "show", "a1")["capacity"] == 2

@@ -248,7 +248,7 @@ def test_run_keeps_its_defaults_when_the_job_changes(cluster, tmp_path):
 
 def test_env_file(cluster, tmp_path):
     first, second, show = tmp_path / "first", tmp_path / "second", 'echo "$A|$B|$C"'
-    first.write_bytes("# Zürich\r\nexport A='ü\u00a0x'\r\nB=1\r\nC=1\r\n".encode("utf-16"))
+    first.write_bytes("# Zürich\r\nexport A='ü\u00a0x'\r\nB=1\r\nC=1\r\n".encode("utf-8-sig"))
     second.write_text("B=2\nC=2\n")
     flags = ["--env", "C=3", "--env-file", first, "--env-file", second]
     expected = "ü\u00a0x|2|3\n"

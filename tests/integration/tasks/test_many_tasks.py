@@ -136,7 +136,8 @@ def test_a_list_of_any_length_takes_little_memory():
         # ASan holds back freed memory and stack frames, which would count as the client's own.
         no_holding = "quarantine_size_mb=0:detect_stack_use_after_return=0"
         c.env["ASAN_OPTIONS"] = asan_options(no_holding)
-        _, least = read_all(c.spawn("task", "list", "-n", 1, "-o", "json"))
+        # This is more than a pipe and one read hold, so the client is alive when it is measured.
+        _, least = read_all(c.spawn("task", "list", "-n", 17, "-o", "json"))
         out, peak = read_all(c.spawn("task", "list", "-n", 0, "-o", "json"))
         tasks = json.loads(out)
         assert len({t["id"] for t in tasks}) == count and all(len(t["cmd"]) > 8000 for t in tasks)

@@ -38,7 +38,8 @@ class Workers:
     def start(self, name, how="setsid"):
         """Returns a command line that starts a worker and waits until it runs."""
         line = (ESCAPES | BACKGROUND)[how].format(f"/bin/sh {self.dir}/worker {self.dir}/{name}")
-        return f"{line}; until [ -e {self.dir}/{name}.pid ]; do sleep 0.05; done"
+        comm = f"/proc/$(cat {self.dir}/{name}.pid 2>/dev/null)/comm"
+        return f"{line}; until grep -qs sleep {comm}; do sleep 0.05; done"
 
     def pid(self, name):
         file = self.dir / f"{name}.pid"
@@ -92,7 +93,8 @@ def run_and_cancel(cluster, workers, line, worker, *options):
     line = f"echo $NODELINK_TASK_ID >{workers.dir}/id; {line}"
     client = cluster.spawn("run", "a1", "-o", "json", *options, "--", line)
     try:
-        workers.pid(worker)
+        comm = pathlib.Path(f"/proc/{workers.pid(worker)}/comm")
+        wait_for("the worker sleeps", lambda: comm.read_text() == "sleep\n")
         cancel(cluster, (workers.dir / "id").read_text().strip())
         return json.loads(client.communicate(timeout=30 * SLOW)[0])
     finally:

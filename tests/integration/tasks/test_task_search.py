@@ -51,6 +51,6 @@ def test_a_failure_is_kept_longer(failed_time, stays):
 
         wait_for("the good one is forgotten", lambda: good not in left())
         if stays:
-            assert cluster.task(bad)["exit_code"] == 3
+            assert cluster.wait_task(bad)["exit_code"] == 3
         else:
             wait_for("the other, too", lambda: bad not in left())

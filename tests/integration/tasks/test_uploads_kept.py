@@ -1,12 +1,10 @@
 """An upload lasts for as long as a run, a schedule or a task needs it."""
 
-import contextlib
 import os
-import pathlib
 
 import pytest
 
-from harness import Cluster, alive, wait_for, with_enough_time
+from harness import Cluster, alive, open_files, wait_for, with_enough_time
 from node_control import data_dir
 
 needs_failpoints = pytest.mark.skipif(os.environ.get("NL_FAILPOINTS") != "ON",
@@ -49,9 +47,8 @@ def finish(cluster, run, journal):
 def open_uploads(cluster):
     found = []
     for node in cluster.config()["nodes"]:
-        for fd in pathlib.Path(f"/proc/{node['pid']}/fd").iterdir():
-            with contextlib.suppress(FileNotFoundError):
-                found.append(os.readlink(fd))
+        assert alive(node["pid"])
+        found += open_files(node["pid"]).values()
     return [path for path in found if "/uploads/" in path]
 
 

@@ -311,7 +311,10 @@ def test_what_nodes_sign_with_makes_no_node(cluster):
             "its certificate is an agent's or a client's, not a node's",  # PeerService
         ):
             wait_for(words, lambda: words in cluster.log("n1")[seen:])
-        status = json.loads(cluster.nodelink("status", "-o", "json").stdout)
+        # n3 may have been the leader.
+        status = wait_for("a quorum", lambda: (
+            (r := cluster.nodelink("status", "-o", "json")).returncode in (0, 1)
+            and json.loads(r.stdout)))
         assert status["health"] == "degraded", status
     finally:
         cluster.kill("n3")

@@ -16,7 +16,7 @@ STUBS = {
     "stubs/cmake": 'echo "cmake version $CMAKE"',
     "stubs/dpkg-query": "echo installed patch",
     "source/scripts/build-raft": "echo libraft is built",
-    "source/scripts/fetch-xterm": "echo xterm.js is fetched",
+    "source/scripts/fetch-npm": "echo npm packages are fetched",
 }
 
 
@@ -56,7 +56,7 @@ def test_npm_is_installed_only_if_it_is_missing(machine):
     assert "npm" not in bootstrap(machine, "debian", "12")[1]
     machine.run("rm", "-f", "/stubs/npm", "/usr/bin/npm")
     done, installed = bootstrap(machine, "debian", "12")
-    assert "npm" in installed and "xterm.js is fetched" in done.stdout
+    assert "npm" in installed and "npm packages are fetched" in done.stdout
 
 
 def test_ubuntu_gets_only_a_list_of_the_test_tools(machine):

@@ -114,9 +114,10 @@ def test_a_run_that_could_not_stall_fails(tmp_path):
 def guard_of(tool):
     """Returns the guard's pid, mount point and control group."""
     for pid in pathlib.Path(f"/proc/{tool.pid}/task/{tool.pid}/children").read_text().split():
-        words = pathlib.Path(f"/proc/{pid}/cmdline").read_text().split("\0")
-        if words[3:4] == ["guard"]:
-            return pid, words[4], words[5]
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # the child has exited
+            words = pathlib.Path(f"/proc/{pid}/cmdline").read_text().split("\0")
+            if words[3:4] == ["guard"]:
+                return pid, words[4], words[5]
     raise AssertionError("the tool has no guard")
 
 

@@ -91,7 +91,8 @@ BY_NAME = {
     "notify set": Values("watch_nodes=true"), "notify unset": Values("group_wait_ms"),
     "user set": Values("roles=[admin]"), "role set": Values("host_users=[nobody]"),
     "schedule set": Values("paused=true", invalid="unknown=1"),
-    "schedule unset": Values("spec.env"),
+    "schedule unset": Values("spec.env"), "run unset": Values("verify", "lock"),
+    "cp exclude": Values("*.log", ".git"),
     "role unset": Values("host_users"), "role mapping edit set": Values("roles=[admin]"),
     "secret secret": Values("other=$FILE", invalid=f"other={MISSING}"),
 }

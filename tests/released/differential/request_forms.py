@@ -51,6 +51,9 @@ FORMS = {
     "PUT /v1/mappings/{name}": Form("new", {"roles": ["viewer"]}),
     "POST /v1/login/invitation": Form(body={"code": "$INVITATION", "secret": "a" * 26}),
     "POST /v1/login/code": Form(body={"code": "$LOGIN_CODE"}),
+    "POST /v1/agents/{id}/labels": Form("$SPARE_AGENT", {"labels": {"role": "web"}}),
+    "POST /v1/join-tokens": Form(body={}),
+    "POST /v1/invitations": Form(body={"user": "new", "roles": ["viewer"]}),
     "POST /v1/logout": Form(token="$USER_TOKEN"),
     "POST /v1/unfinished/clear": Form(query={"selection": "$UNFINISHED_HOST"}),
 }

@@ -80,22 +80,14 @@ def test_stored_definitions(new: Observation, expected: list[str]) -> None:
 
 def test_an_allowed_difference_must_match_command_and_difference(tmp_path: pathlib.Path) -> None:
     path = tmp_path / "allowed"
-    path.write_text("corrects: a\nnodelink job set * => exit code: 0 -> 2\nGET * => status: *\n")
+    path.write_text("nodelink job set * => exit code: 0 -> 2 # a\nnodelink run: no --old # b\n"
+                    "GET * # ending: retry => status: * # c\n")
     allowed = Allowed(path)
     assert not allowed.allows("nodelink job set j", Difference("exit code", "0", "1"))
     assert not allowed.allows("nodelink job edit j", Difference("exit code", "0", "2"))
     assert len(allowed.unused()) == 2
     assert allowed.allows("nodelink job set j", Difference("exit code", "0", "2"))
     assert [f"{path}:3:" in error for error in allowed.unused()] == [True]
-
-
-@pytest.mark.parametrize("text", ["a => b", "corrects:\na => b", "corrects: c\n\na => b",
-                                  "corrects: c\na"])
-def test_an_allowed_difference_needs_a_reason_and_both_parts(text: str,
-                                                             tmp_path: pathlib.Path) -> None:
-    (tmp_path / "allowed").write_text(text)
-    with pytest.raises(ValueError, match=r"allowed:\d"):
-        Allowed(tmp_path / "allowed")
 
 
 @pytest.mark.parametrize("kind, old, new, expected", [

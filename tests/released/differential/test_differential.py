@@ -27,16 +27,6 @@ def test_a_sample_equals_the_last_release() -> None:
     assert code == 0 and f"\n{SAMPLE} cases, 0 differences" in report
 
 
-def test_it_finds_what_0_4_0_broke() -> None:
-    code, report = differential("--old", "9907cef", "--new", "7b52d3c", "--verbose",
-                                "--only", "job set new --on a1 -o json --attempts",
-                                "--only", "ending: failed after hook")
-    assert code == 1 and ", 0 errors" in report
-    assert " --attempts 101 " in commands_with("exit code: 2 -> 1", report)
-    nulls = commands_with("new null stdout.tasks[].exit_code: number -> null or number", report)
-    assert "nodelink run --retry-failed " in nulls
-
-
 def test_a_planted_change_is_found_unless_it_is_allowed(tmp_path: pathlib.Path) -> None:
     client = tmp_path / "nodelink"
     client.write_text(f"""#!/bin/sh
@@ -46,7 +36,7 @@ exec {BIN.absolute()}/nodelink "$@"
 """)
     client.chmod(0o755)
     allowed = tmp_path / "allowed"
-    allowed.write_text("corrects: a wrong result\nnodelink whoami * => exit code: * -> 1\n")
+    allowed.write_text("nodelink whoami * => exit code: * -> 1 # an entry\n")
     code, report = differential("--only", "group set new a1 -o json", "--allowed", allowed,
                                 "--only", "whoami -o json --strict", programs=tmp_path)
     assert code == 1 and "whoami" not in report and " 0 allowed" not in report

@@ -1,6 +1,7 @@
 // Generates configuration changes, alone and in batches, and the deliveries of notifications.
 
 #include "cluster/state/notify.h"
+#include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "tests/sim/operator/operator.h"
 
@@ -61,6 +62,15 @@ static void randomize_times(Nodelink__V1__Schedule *schedule, uint64_t *ret_next
     }
 }
 
+static bool has_newer_options(const Nodelink__V1__RunPlan *plan) {
+    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
+        if (f->version >= NL_PLAN_STEPS_VERSION && nl_message_has(&plan->base, f->name)) {
+            return true;
+        }
+    }
+    return plan->notify != NULL && plan->notify->output;
+}
+
 static void *build_schedule(struct changes *c) {
     nodelink__v1__schedule_set__init(&c->schedule_set);
     nodelink__v1__schedule__init(&c->schedule);
@@ -77,8 +87,7 @@ static void *build_schedule(struct changes *c) {
     c->schedule.selection = sim_pick_selector();
     c->schedule.plan = &c->schedule_plan.plan;
     // A schedule without this flag was saved by a release that had none of the newer options.
-    c->schedule.deferred_defaults =
-        nl_plan_version(c->schedule.plan) >= NL_PLAN_STEPS_VERSION || sim_chance(500);
+    c->schedule.deferred_defaults = has_newer_options(c->schedule.plan) || sim_chance(500);
     randomize_times(&c->schedule, &c->schedule_set.next_ms);
     c->schedule_set.schedule = &c->schedule;
     return &c->schedule_set;

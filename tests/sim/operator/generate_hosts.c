@@ -140,9 +140,12 @@ void sim_generate_task_waits(void) {
     Nodelink__V1__TaskWaits m = NODELINK__V1__TASK_WAITS__INIT;
     Nodelink__V1__TaskWait wait = NODELINK__V1__TASK_WAIT__INIT, *waits[] = {&wait};
     const struct nl_state *state = sim_operator_state();
-    const struct nl_agent *agent = nl_state_agent(state, sim_pick_name("agent", 5));
-    const struct nl_task *task =
-        agent != NULL ? nl_state_agent_task_next(state, agent, NULL) : NULL;
+    const struct nl_agent *agent = nl_state_agent_next(state, nullptr);
+    const struct nl_task *task = nullptr;
+    while (agent != nullptr &&
+           (task = nl_state_agent_task_next(state, agent, nullptr)) == nullptr) {
+        agent = nl_state_agent_next(state, agent->id);
+    }
     if (task == NULL) {
         return;
     }

@@ -156,7 +156,8 @@ static void generate_one(struct sim_node *node, void *arg) {
     unsigned total = 0;
     // A real node also refuses these requests until it knows the time and that all nodes support
     // them.
-    if (sim_operator_now_ms() == 0 || nl_cluster_rules(node->cluster, NULL) < NL_STATE_RULES) {
+    if (sim_operator_now_ms() == 0 ||
+        !nl_state_has(nl_cluster_state(node->cluster), (enum nl_feature)NL_STATE_RULES)) {
         return;
     }
     for (size_t i = 0; i < GENERATOR_COUNT; i++) {

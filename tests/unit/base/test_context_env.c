@@ -8,7 +8,6 @@
 #include <string.h>
 
 #include "common/proto/context_env.h"
-#include "common/proto/task_features.h"
 
 static Nodelink__V1__TaskSpec line(const char *text) {
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
@@ -118,23 +117,11 @@ static void test_missing_variables(void **state) {
     }
 }
 
-static void test_older_nodes_lack_the_variables(void **state) {
-    char *own[] = {(char *)"NODELINK_LABEL_A=1"};
-    Nodelink__V1__TaskSpec spec = line("echo $NODELINK_LABEL_A");
-    (void)state;
-    assert_non_null(nl_task_unsupported_by_nodes(&spec, 16));
-    assert_null(nl_task_unsupported_by_nodes(&spec, 17));
-    spec.env = own;
-    spec.n_env = 1;
-    assert_null(nl_task_unsupported_by_nodes(&spec, 16));
-}
-
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_names),
         cmocka_unit_test(test_quoting),
         cmocka_unit_test(test_missing_variables),
-        cmocka_unit_test(test_older_nodes_lack_the_variables),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

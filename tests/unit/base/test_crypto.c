@@ -69,6 +69,48 @@ static void hex(void **state) {
     }
 }
 
+// RFC 4648, section 10, and the two digits in which the alphabets differ.
+static void base64(void **state) {
+    (void)state;
+    static const char *const good[][3] = {{"", "", ""},
+                                          {"f", "Zg==", "Zg"},
+                                          {"fo", "Zm8=", "Zm8"},
+                                          {"foobar", "Zm9vYmFy", "Zm9vYmFy"},
+                                          {"\xfb\xff", "+/8=", "-_8"}};
+    for (size_t i = 0; i < sizeof good / sizeof good[0]; i++) {
+        const char *bytes = good[i][0], *padded = good[i][1], *url = good[i][2];
+        char text[NL_BASE64_SIZE(6)];
+        uint8_t out[6], *data = nullptr;
+        size_t len = strlen(bytes), n = 0;
+        assert_int_equal(nl_base64_encode(bytes, len, text), strlen(padded));
+        assert_string_equal(text, padded);
+        assert_int_equal(nl_base64_decode(padded, &data, &n), NL_OK);
+        assert_int_equal(n, len);
+        assert_string_equal((char *)data, bytes);
+        free(data);
+        assert_int_equal(nl_base64url_decode(url, strlen(url), out, len), len);
+        assert_memory_equal(out, bytes, len);
+    }
+}
+
+static void base64_is_strict(void **state) {
+    (void)state;
+    static const char *const bad[] = {
+        "Zg", "Z===", "Zg==Zg==", "Z=g=", "    Zg==", "Zm8\n", "-_8="};
+    static const char *const bad_url[] = {
+        "Z", "Zh", "Zm9", "Zg==", "Zg=", "Zm8=", "+/8", " Zm8", "Zm9vYmFy"};  // the last: too long
+    uint8_t out[5], *data = nullptr;
+    size_t n;
+    for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
+        assert_int_equal(nl_base64_decode(bad[i], &data, &n), NL_EINVAL);
+    }
+    for (size_t i = 0; i < sizeof bad_url / sizeof bad_url[0]; i++) {
+        assert_int_equal(nl_base64url_decode(bad_url[i], strlen(bad_url[i]), out, sizeof out),
+                         SIZE_MAX);
+    }
+    assert_int_equal(nl_base64url_decode("Zg\0\0", 4, out, sizeof out), SIZE_MAX);
+}
+
 static void random_ids(void **state) {
     (void)state;
     char a[27], b[27];
@@ -85,6 +127,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(sha256_vectors), cmocka_unit_test(sha256_running),
         cmocka_unit_test(hmac_vectors),   cmocka_unit_test(hex),
+        cmocka_unit_test(base64),         cmocka_unit_test(base64_is_strict),
         cmocka_unit_test(random_ids),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

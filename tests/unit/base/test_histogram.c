@@ -63,18 +63,6 @@ static void huge_values_count(void **state) {
     assert_true(nl_histogram_percentile(&h, 100) >= (uint64_t)1 << 39);
 }
 
-static void merging_adds(void **state) {
-    (void)state;
-    static struct nl_histogram a, b;
-    nl_histogram_add(&a, 10);
-    nl_histogram_add(&b, 1000);
-    nl_histogram_add(&b, 20);
-    nl_histogram_merge(&a, &b);
-    assert_int_equal(a.count, 3);
-    assert_int_equal(a.max, 1000);
-    assert_int_equal(nl_histogram_percentile(&a, 50), 20);
-}
-
 static void recent_forgets(void **state) {
     (void)state;
     static struct nl_histogram_recent h;
@@ -87,8 +75,9 @@ static void recent_forgets(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(empty_and_small),   cmocka_unit_test(close_to_sorted),
-        cmocka_unit_test(huge_values_count), cmocka_unit_test(merging_adds),
+        cmocka_unit_test(empty_and_small),
+        cmocka_unit_test(close_to_sorted),
+        cmocka_unit_test(huge_values_count),
         cmocka_unit_test(recent_forgets),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

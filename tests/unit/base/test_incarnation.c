@@ -72,7 +72,7 @@ static void test_an_older_stranger_does_not_lock_out(void **state) {
     assert_true(refuses(&record, B));
 }
 
-static void test_nodes_without_an_incarnation(void **state) {
+static void test_listed_nodes_are_refused(void **state) {
     struct nl_incarnations record = {0};
     (void)state;
     assert_true(nl_incarnations_follow(&record, NODE(.id = B, .abandoned = "n1 old:7000")));
@@ -83,9 +83,8 @@ static void test_nodes_without_an_incarnation(void **state) {
     assert_true(nl_incarnations_refuse(&record, NODE(.id = A, .name = "n1")));
     assert_false(nl_incarnations_refuse(&record, NODE(.id = B, .name = "n1")));
     assert_false(nl_incarnations_refuse(&record, NODE(.id = C, .name = "n1")));
-    // After a downgrade, n1 may be a member again.
-    assert_true(nl_incarnations_follow(&record, NODE(.name = "n3")));
-    assert_false(nl_incarnations_refuse(&record, NODE(.name = "n1")));
+    assert_false(nl_incarnations_follow(&record, NODE(.name = "n3")));
+    assert_true(nl_incarnations_refuse(&record, NODE(.name = "n1")));
     assert_true(refuses(&record, NL_INCARNATION_FIRST));
 }
 
@@ -125,7 +124,7 @@ int main(void) {
         cmocka_unit_test(test_ids_are_later_than_their_parent),
         cmocka_unit_test(test_left_incarnations_are_refused),
         cmocka_unit_test(test_an_older_stranger_does_not_lock_out),
-        cmocka_unit_test(test_nodes_without_an_incarnation),
+        cmocka_unit_test(test_listed_nodes_are_refused),
         cmocka_unit_test(test_the_file_is_bounded_and_has_an_owner),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -242,11 +242,8 @@ static void a_note_carries_its_cause(void **state) {
     put_magic();
     put(NL_TREE_NOTE, LATER, sizeof LATER - 1);
     assert_int_equal(cause_of_stream(), NL_TREE_CAUSE_OTHER);
-    not_there();  // as a released agent sends it
-    assert_int_equal(cause_of_stream(), NL_TREE_CAUSE_UNREPORTED);
-    assert_int_equal(nl_tree_cause_of_released_agent(LATER), NL_TREE_CAUSE_NOT_FOUND);
-    assert_int_equal(nl_tree_cause_of_released_agent("x: needs 9 bytes, and the disk has 1"),
-                     NL_TREE_CAUSE_NO_SPACE);
+    not_there();  // a note without a cause
+    assert_int_equal(cause_of_stream(), NL_TREE_CAUSE_OTHER);
 }
 
 static void what_is_wrong_is_said(void **state) {

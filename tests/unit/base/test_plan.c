@@ -29,17 +29,6 @@ static void every_field_of_the_plan_has_one_row(void **state) {
     }
 }
 
-static void the_newest_field_decides_the_version(void **state) {
-    Plan plan = NODELINK__V1__RUN_PLAN__INIT;
-    (void)state;
-    plan.failures_max = 1;
-    assert_int_equal(nl_plan_version(&plan), 0);
-    plan.wait_paused = true;
-    assert_int_equal(nl_plan_version(&plan), NL_STATE_RULES_SAFE);
-    plan.lock = (char *)"deploy";
-    assert_int_equal(nl_plan_version(&plan), NL_STATE_RULES_PLANS);
-}
-
 static void defaults_make_a_schedule_safe(void **state) {
     Nodelink__V1__Schedule schedule = NODELINK__V1__SCHEDULE__INIT;
     Plan plan = NODELINK__V1__RUN_PLAN__INIT;
@@ -65,7 +54,6 @@ static void defaults_make_a_schedule_safe(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_field_of_the_plan_has_one_row),
-        cmocka_unit_test(the_newest_field_decides_the_version),
         cmocka_unit_test(defaults_make_a_schedule_safe),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,5 @@
-// The table of task features covers the protocol, and a task is never passed to a node or agent
-// that lacks a feature that the task needs.
+// The table of task features covers the protocol, and a task is never passed to an agent that
+// lacks a feature that the task needs.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,9 +8,10 @@
 
 #include <cmocka.h>
 
-#include "agent/supervisor/client.h"
-#include "cluster/state/state.h"
+#include "common/proto/messages.h"
+#include "common/proto/outdated.h"
 #include "common/proto/task_features.h"
+#include "common/proto/upgrade.h"
 
 static const ProtobufCFieldDescriptor *field_of(const ProtobufCMessageDescriptor *type,
                                                 const char *name) {
@@ -31,7 +32,7 @@ static void every_field_of_the_spec_has_one_row(void **state) {
     }
 }
 
-static void rows_name_real_fields_and_versions(void **state) {
+static void rows_name_real_fields(void **state) {
     (void)state;
     for (const struct nl_task_field *f = NL_TASK_FIELDS; f->name != NULL; f++) {
         const ProtobufCFieldDescriptor *in_spec =
@@ -41,18 +42,10 @@ static void rows_name_real_fields_and_versions(void **state) {
         assert_non_null(in_spec);
         assert_true(!f->is_option || (in_options != NULL && in_options->type == in_spec->type &&
                                       in_options->label == in_spec->label));
-        const struct nl_task_feature *needs = f->feature;
-        if (needs != NULL) {
-            assert_in_range(needs->node_version, 1, NL_STATE_RULES);
-            assert_true(needs->supervisor_version <= NL_SUP_PROTOCOL_VERSION);
-            assert_true(needs->supervisor_version == 0 || f->is_option);
-            assert_true(needs->hello_field == NULL ||
-                        field_of(&nodelink__v1__hello__descriptor, needs->hello_field) != NULL);
-        }
     }
 }
 
-static void each_hop_finds_what_its_peer_lacks(void **state) {
+static void an_agent_must_declare_features(void **state) {
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
     Nodelink__V1__ShellOptions options = NODELINK__V1__SHELL_OPTIONS__INIT;
     Nodelink__V1__Hello hello = NODELINK__V1__HELLO__INIT;
@@ -61,41 +54,80 @@ static void each_hop_finds_what_its_peer_lacks(void **state) {
     spec.argv = argv;
     spec.n_argv = 1;
     spec.timeout_ms = UINT64_C(1) << 40;
-    assert_null(nl_task_unsupported_by_nodes(&spec, 0));
-    assert_null(nl_task_unsupported_by_agent(&spec, 0));
+    assert_null(nl_task_undeclared_feature(&spec, nl_task_agent_features(&hello)));
 
-    spec.input = true;
-    spec.as_user = user;
-    assert_int_equal(nl_task_unsupported_by_nodes(&spec, 6)->node_version, 13);
-    assert_null(nl_task_unsupported_by_nodes(&spec, 13));
-    hello.input = true;
-    assert_string_equal(nl_task_unsupported_by_agent(&spec, nl_task_agent_features(&hello))->what,
+    spec.input = hello.input = true;
+    spec.as_user = spec.shell = user;
+    assert_string_equal(nl_task_undeclared_feature(&spec, nl_task_agent_features(&hello)),
+                        "--shell and --login");
+    hello.shells = true;
+    assert_string_equal(nl_task_undeclared_feature(&spec, nl_task_agent_features(&hello)),
                         "--as and resource limits");
     nl_task_declare_features(&hello);
-    assert_null(nl_task_unsupported_by_agent(&spec, nl_task_agent_features(&hello)));
+    assert_null(nl_task_undeclared_feature(&spec, nl_task_agent_features(&hello)));
 
     nl_task_copy_options(&options, &spec);
     assert_true(options.input && options.argv == argv && options.n_argv == 1);
     assert_true(options.as_user == user && options.timeout_ms == spec.timeout_ms);
-    assert_non_null(nl_task_unsupported_by_supervisor(&options, 3));
-    assert_null(nl_task_unsupported_by_supervisor(&options, 4));
+}
 
-    // Checks still reach older supervisors, but a named shell does not.
-    options.health_check = true;
-    assert_null(nl_task_unsupported_by_supervisor(&options, 5));
-    spec.shell = user;
-    nl_task_copy_options(&options, &spec);
-    assert_non_null(nl_task_unsupported_by_supervisor(&options, 5));
-    assert_int_equal(nl_task_unsupported_by_nodes(&spec, 16)->node_version, 17);
-    hello.shells = false;
-    assert_non_null(nl_task_unsupported_by_agent(&spec, nl_task_agent_features(&hello)));
+static void releases_before_0_5_are_outdated(void **state) {
+    static const char *const OUTDATED[] = {"0.1.0", "0.3.0+9907cef", "0.4.12"};
+    static const char *const OTHERS[] = {nullptr, "",       "bench", "0.5.0+80b870f",
+                                         "0.6.0", "0.10.0", "1.0.0", "10.4.0"};
+    (void)state;
+    for (size_t i = 0; i < sizeof OUTDATED / sizeof *OUTDATED; i++) {
+        assert_true(nl_version_is_outdated(OUTDATED[i]));
+    }
+    for (size_t i = 0; i < sizeof OTHERS / sizeof *OTHERS; i++) {
+        assert_false(nl_version_is_outdated(OTHERS[i]));
+    }
+}
+
+static void options_make_a_command_more_than_plain(void **state) {
+    static const char *const TEXTS[] = {"as_user", "shell", "builtin", "upload"};
+    static const char *const FLAGS[] = {"login", "input", "private_output"};
+    (void)state;
+    for (size_t i = 0; i < sizeof TEXTS / sizeof *TEXTS; i++) {
+        Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+        spec.cmd = spec.working_dir = spec.run = nl_message_text("x");
+        spec.timeout_ms = spec.attempts = 2;
+        assert_int_equal(nl_task_kind_of_spec(&spec), NL_TASK_KIND_PLAIN);
+        *(char **)nl_message_field(&spec.base, TEXTS[i]) = nl_message_text("x");
+        assert_int_equal(nl_task_kind_of_spec(&spec), NL_TASK_KIND_OTHER);
+    }
+    for (size_t i = 0; i < sizeof FLAGS / sizeof *FLAGS; i++) {
+        Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+        *(protobuf_c_boolean *)nl_message_field(&spec.base, FLAGS[i]) = true;
+        assert_int_equal(nl_task_kind_of_spec(&spec), NL_TASK_KIND_OTHER);
+    }
+}
+
+static void only_the_copy_of_an_upgrade_is_recognized(void **state) {
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    char *argv[] = {nl_message_text("--"), nl_message_text(NL_UPGRADE_DIR)};
+    (void)state;
+    spec.builtin = nl_message_text("receive");
+    spec.upload = nl_message_text("id");
+    spec.input = true;
+    spec.argv = argv;
+    spec.n_argv = 2;
+    assert_int_equal(nl_task_kind_of_spec(&spec), NL_TASK_KIND_UPGRADE_COPY);
+    spec.as_user = nl_message_text("www");
+    assert_int_equal(nl_task_kind_of_spec(&spec), NL_TASK_KIND_OTHER);
+    spec.as_user = nl_message_text("");
+    argv[1] = nl_message_text("/etc/");
+    assert_int_equal(nl_task_kind_of_spec(&spec), NL_TASK_KIND_OTHER);
 }
 
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_field_of_the_spec_has_one_row),
-        cmocka_unit_test(rows_name_real_fields_and_versions),
-        cmocka_unit_test(each_hop_finds_what_its_peer_lacks),
+        cmocka_unit_test(rows_name_real_fields),
+        cmocka_unit_test(an_agent_must_declare_features),
+        cmocka_unit_test(releases_before_0_5_are_outdated),
+        cmocka_unit_test(options_make_a_command_more_than_plain),
+        cmocka_unit_test(only_the_copy_of_an_upgrade_is_recognized),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -42,6 +42,17 @@ static void utf8(void **state) {
         {"\xE2\x82", 2, false},
         {"\xE2\x82x", 3, false},
         {"\xFF", 1, false},
+        {"\x7F\xC2\x80\xDF\xBF", 5, true},
+        {"\xC0\x80", 2, false},  // NUL in Java's form
+        {"\xE0\x9F\xBF", 3, false},
+        {"\xED\xBF\xBF", 3, false},
+        {"\xEE\x80\x80", 3, true},
+        {"\xEF\xBF\xBE\xEF\xBF\xBF", 6, true},  // noncharacters
+        {"\xF0\x8F\xBF\xBF", 4, false},
+        {"\xF0\x90\x80\x80", 4, true},
+        {"\xF0\x90\x80\x80", 3, false},
+        {"\xF7\xBF\xBF\xBF", 4, false},
+        {"\xF8\x88\x80\x80\x80", 5, false},
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         if (nl_text_utf8_ok(cases[i].bytes, cases[i].len) != cases[i].ok) {

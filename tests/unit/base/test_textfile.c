@@ -33,13 +33,6 @@ static void forms(void **state) {
         FORM("a = 1\r\nb = 2\r\n", "a = 1\nb = 2\n"),
         FORM("a\rb\r", "a\nb\n"),
         FORM("\xef\xbb\xbfkey\xc2\xa0= v\xc3\xa4", "key = v\xc3\xa4"),
-        FORM("\xff\xfe"
-             "a\0\r\0\n\0\xe4\0",
-             "a\n\xc3\xa4"),
-        FORM("\xfe\xff\0a\x20\xac", "a\xe2\x82\xac"),
-        FORM("\xff\xfe\x3d\xd8\x00\xde", "\xf0\x9f\x98\x80"),
-        FORM("a\0b\0", "ab"),
-        FORM("\0a\0b", "ab"),
         FORM("", ""),
     };
     for (size_t i = 0; i < sizeof forms / sizeof forms[0]; i++) {
@@ -57,7 +50,7 @@ static void no_text(void **state) {
     static const struct {
         const char *bytes;
         size_t len;
-    } bad[] = {{"ab\0c", 4}, {"\xff\xfe\x00\xde", 4}, {"\xff\xfe\x3d\xd8", 4}};
+    } bad[] = {{"ab\0c", 4}, {"\xff\xfex\0", 4}, {"\xfe\xff\0x", 4}, {"x\0y\0", 4}, {"\0x\0y", 4}};
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
         char *text = NULL;
         if (clean(bad[i].bytes, bad[i].len, &text) != NL_EINVAL) {
@@ -76,6 +69,12 @@ static void tokens(void **state) {
         FORM("ab", "ab"),
         FORM("\xef\xbb\xbfxy\r\n", "xy"),
         FORM("\xff\xfex\0y\0\r\0\n\0", "xy"),
+        FORM("\xfe\xff\0x\x20\xac", NULL),
+        FORM("\xff\xfe\xe4\0\x3d\xd8\x00\xde", NULL),
+        FORM("x\0y\0", "xy"),
+        FORM("\0x\0y", "xy"),
+        FORM("\0\0\0\0", NULL),
+        FORM("x\xe4y\r", "x\xe4y"),
         FORM("\n  xy \t\n\n", "xy"),
         FORM("\xef\xbb\xbf\n", NULL),
         FORM("# comment\nxy\n", NULL),

@@ -67,6 +67,8 @@ static void times_are_read_in_the_zone(void **state) {
     expect("2026-10-25 02:30", "Europe/Berlin", "2026-10-25T00:30Z");  // occurs twice (DST ends)
     expect("2026-10-25 03:00", "Europe/Berlin", "2026-10-25T02:00Z");
     expect("2026-03-29 03:00", "Europe/Berlin", "2026-03-29T01:00Z");
+    expect("2040-01-15 12:00", "Europe/Dublin", "2040-01-15T12:00Z");
+    expect("2040-07-15 12:00", "Europe/Dublin", "2040-07-15T11:00Z");
     assert_int_equal(nl_timezone_parse_time("2026-03-29 02:30", "Europe/Berlin", &ms), NL_EGAP);
     assert_int_equal(nl_timezone_parse_time("2030-01-15", "Europe/Nowhere", &ms), NL_ENOTFOUND);
     assert_int_equal(nl_timezone_parse_time("2030-02-30", "UTC", &ms), NL_EINVAL);

@@ -157,38 +157,26 @@ static void dates_stay_usable_for_released_agents(void **state) {
     nl_tls_pair_free(&first);
 }
 
-// Returns the certificate that release 0.3.0 chooses: the last one with the latest notBefore that
-// has passed.
-static X509 *choice_of_released_programs(STACK_OF(X509) * certs, uint64_t now_s) {
-    X509 *best = NULL;
-    uint64_t best_s = 0;
-    for (int i = 0; i < sk_X509_num(certs); i++) {
-        X509 *cert = sk_X509_value(certs, i);
-        uint64_t from_s = nl_tls_unix_seconds(X509_get0_notBefore(cert));
-        if (X509_check_ca(cert) == 0 && from_s <= now_s && from_s >= best_s) {
-            best = cert;
-            best_s = from_s;
-        }
-    }
-    return best;
-}
-
-static void released_programs_find_the_real_dates_in_a_series(void **state) {
+// Releases 0.4.0 and 0.5.0 follow each certificate of a series with a copy that is not backdated.
+static void a_stored_series_with_copies_yields_the_backdated_certificate(void **state) {
     (void)state;
     struct nl_tls_pair ca = make_ca("our CA"), node = make_node(&ca);
-    uint64_t now_s = (uint64_t)time(NULL);
-    char *all = NULL;
-    STACK_OF(X509) *certs = sk_X509_new_null();
-    assert_int_equal(nl_tls_renew(node.cert, &ca, now_s, 9, &all, text, sizeof text), NL_OK);
-    assert_true(nl_tls_read_certs(all, certs));
-    for (uint64_t day = 0; day < 80; day++) {
-        uint64_t start_s = now_s - NL_TLS_CLOCKS_DIFFER_S + day / 6 * 6 * DAY_S;
-        const X509 *cert = choice_of_released_programs(certs, now_s + day * DAY_S);
-        assert_int_equal(nl_tls_unix_seconds(X509_get0_notBefore(cert)), start_s);
-        assert_int_equal(nl_tls_unix_seconds(X509_get0_notAfter(cert)), start_s + 9 * DAY_S);
-    }
-    sk_X509_pop_free(certs, X509_free);
-    free(all);
+    struct nl_tls_signer signer = {0};
+    assert_int_equal(nl_tls_signer_open(&ca, &signer, text, sizeof text), NL_OK);
+    X509 *copy = nl_tls_parse_cert(node.cert);
+    uint64_t start_s = nl_tls_start_s(copy), next_s;
+    BIO *out = BIO_new(BIO_s_mem());
+    assert_true(PEM_write_bio_X509(out, copy));
+    assert_true(nl_tls_backdate(copy, start_s, start_s) && nl_tls_sign(copy, signer.key));
+    assert_true(PEM_write_bio_X509(out, copy));
+    char *series = nl_tls_take_text(out);
+    char *current = nl_tls_turn(series, (uint64_t)time(NULL), &next_s);
+    assert_non_null(current);
+    assert_int_equal(not_before_s(current), 0);
+    free(current);
+    free(series);
+    X509_free(copy);
+    nl_tls_signer_close(&signer);
     nl_tls_pair_free(&node);
     nl_tls_pair_free(&ca);
 }
@@ -392,7 +380,7 @@ static void a_file_may_hold_its_key(void **state) {
     nl_tls_store_use(store);  // has no effect if an earlier test has set a store
     snprintf(both, sizeof both, "%s%s", node.cert, node.key);
     write_at(path, both, time(NULL) - 100);
-    char *renewed = again(node.cert, &ca, 200);
+    char *renewed = again(node.cert, &ca, 60);
     assert_int_equal(nl_tls_store_put(path, renewed, text, sizeof text), NL_OK);
     if (nl_tls_files_open(NULL, path, path, &files, text, sizeof text) != NL_OK) {
         fail_msg("%s", text);
@@ -491,7 +479,7 @@ int main(void) {
         cmocka_unit_test(they_follow_one_another),
         cmocka_unit_test(certificates_are_valid_for_slow_clocks_until_they_expire),
         cmocka_unit_test(dates_stay_usable_for_released_agents),
-        cmocka_unit_test(released_programs_find_the_real_dates_in_a_series),
+        cmocka_unit_test(a_stored_series_with_copies_yields_the_backdated_certificate),
         cmocka_unit_test(hosts_drop_a_ca_that_a_fast_clock_created),
         cmocka_unit_test(one_stays_as_it_is),
         cmocka_unit_test(a_new_ca_is_known_by_the_old_one),

@@ -237,16 +237,14 @@ static void spans(void **state) {
         {"nodelink.task.id", "t1", 0}, {NULL, "left out", 0}, {"process.exit.code", NULL, 300}};
     const struct nl_span_source source = {"nodelinkd", "1.2", "n1"};
     struct nl_span span = a_span(attributes, 3);
-    uint8_t buffer[NL_SPAN_BYTES_MAX], head_buffer[NL_SPAN_HEAD_MAX], all[8192];
-    const uint8_t *at;
-    size_t spans_len = nl_span_encode(&span, buffer, &at);
-    assert_in_range(spans_len, 1, 1000);
-    memcpy(all + 2000, at, spans_len);
-    memcpy(all + 2000 + spans_len, at, spans_len);
-    size_t head_len = nl_span_head(&source, 2 * spans_len, head_buffer, &at);
-    assert_in_range(head_len, 1, 2000);
-    memcpy(all + 2000 - head_len, at, head_len);
-    struct bytes request = {all + 2000 - head_len, head_len + 2 * spans_len};
+    uint8_t both[2 * NL_SPAN_BYTES_MAX];
+    struct nl_buf out = {};
+    size_t len = nl_span_encode(&span, both);
+    assert_in_range(len, 1, 1000);
+    memcpy(both + len, both, len);
+    assert_int_equal(nl_spans_request(&source, both, 2 * len, &out), NL_OK);
+    assert_in_range(out.len - 2 * len, 1, NL_SPAN_HEAD_MAX);
+    struct bytes request = {out.data, out.len};
     struct bytes resource_spans = field(request, 1, 0, NULL);
     struct bytes service = field(field(resource_spans, 1, 0, NULL), 1, 0, NULL);
     assert_text(field(service, 1, 0, NULL), "service.name");
@@ -271,6 +269,7 @@ static void spans(void **state) {
         assert_int_equal(number(field(s, 15, 0, NULL), 3), 2);
         assert_int_equal(number(s, 16), 1);
     }
+    nl_buf_close(&out);
 }
 
 static void long_texts(void **state) {
@@ -278,18 +277,19 @@ static void long_texts(void **state) {
     char text[600] = "";
     struct nl_span_attribute attributes[40];
     uint8_t buffer[NL_SPAN_BYTES_MAX];
-    const uint8_t *at;
     memset(text, 'x', 255);
     memcpy(text + 255, "\xc3\xbc and more", 12);  // truncation must not split this character
     for (size_t i = 0; i < 40; i++) {
         attributes[i] = (struct nl_span_attribute){"key", text, 0};
     }
     struct nl_span span = a_span(attributes, 1);
-    size_t len = nl_span_encode(&span, buffer, &at);
-    struct bytes s = field((struct bytes){at, len}, 2, 0, NULL);
+    size_t len = nl_span_encode(&span, buffer);
+    struct bytes s = field((struct bytes){buffer, len}, 2, 0, NULL);
     assert_int_equal(field(field(field(s, 9, 0, NULL), 2, 0, NULL), 1, 0, NULL).len, 255);
-    span.n_attributes = 40;
-    assert_int_equal(nl_span_encode(&span, buffer, &at), 0);
+    span.n_attributes = 20;  // too long
+    assert_int_equal(nl_span_encode(&span, buffer), 0);
+    span.n_attributes = 40;  // too many
+    assert_int_equal(nl_span_encode(&span, buffer), 0);
 }
 
 // ---- where the time went -------------------------------------------------------
@@ -355,13 +355,12 @@ static void spans_are_split_between_elements(void **state) {
     size_t ends[16] = {0};
     memset(text, 'x', sizeof text - 1);
     for (size_t i = 0; i < 15; i++) {  // from under 128 bytes to nearly the largest span
-        const uint8_t *at;
         attributes[i % 14] = (struct nl_span_attribute){"key", text, 0};
         struct nl_span span = a_span(attributes, i);
         span.link = NULL;
-        size_t len = nl_span_encode(&span, buffer, &at);
+        size_t len = nl_span_encode(&span, buffer);
         assert_in_range(len, 1, i == 0 ? 127 : NL_SPAN_BYTES_MAX);
-        memcpy(all + ends[i], at, len);
+        memcpy(all + ends[i], buffer, len);
         ends[i + 1] = ends[i] + len;
     }
     for (size_t i = 1; i <= 15; i++) {

@@ -223,7 +223,7 @@ static void test_a_second_file_with_one_name_is_refused(void **state) {
         {NL_TREE_FILE, true, "d/log", "", 3},
     };
     (void)state;
-    struct nl_tree_request *request = nl_tree_request_new(PATHS, 2, false, false);
+    struct nl_tree_request *request = nl_tree_request_new(PATHS, 2, false);
     for (size_t i = 0; i < sizeof ENTRIES / sizeof *ENTRIES; i++) {
         const struct nl_tree_entry entry = {.type = ENTRIES[i].type,
                                             .name = ENTRIES[i].name,

@@ -760,11 +760,10 @@ static void older_member(void **state) {
     for (unsigned i = 0; i < f.n; i++) {
         fixture_start(&f, i);
     }
-    assert_true(fixture_leader(&f) >= 0);
+    expect_rules(1, NL_STATE_RULES_UNSAID, 1);  // it has not replayed the log yet
+    fixture_node_up_as(&f, 2, "0.0.9");
     fixture_node_up(&f, 0);
     fixture_node_up(&f, 1);
-    expect_rules(1, NL_STATE_RULES_UNSAID, 3);  // not seen yet
-    fixture_node_up_as(&f, 2, "0.0.9");
     expect_rules(2, NL_STATE_RULES_UNSAID, 3);
     make_agent(0);
     assert_int_equal(propose_register(&f, 0, "a", 0, &r), NL_OK);

@@ -28,9 +28,9 @@ enum { NOW = 1000000, MIB = 1024 * 1024 };
 
 // The status of each node, indexed by ID. The node under test has ID 1.
 static struct node {
-    bool silent, old, full, slow, retires, spare;  // old: a release that reports no status
+    bool silent, full, slow, retires, spare;
     uint32_t behind_ms;
-    uint64_t trip_ms, match, unseen_ms, handed_ago_ms, answered_ago_ms;
+    uint64_t trip_ms, match, unseen_ms, answered_ago_ms;
 } nodes[4];
 
 static struct nl_cluster c;
@@ -135,13 +135,12 @@ static void hear(void) {
         const struct node *node = &nodes[links[i].member->id];
         Nodelink__V1__PeerReply reply = NODELINK__V1__PEER_REPLY__INIT;
         reply.disk_free = 7 * MIB;
-        reply.disk_free_min = node->old ? 0 : 50 * MIB;
+        reply.disk_free_min = 50 * MIB;
         reply.disk_full = node->full;
         reply.retires = node->retires;
         reply.line_slow = node->slow;
         nl_lead_hear(c.links[i], &reply, node->trip_ms);
         links[i].seen_ms = node->silent ? 0 : now_ms - node->answered_ago_ms;
-        links[i].handed_ms = node->handed_ago_ms != 0 ? now_ms - node->handed_ago_ms : 0;
     }
 }
 
@@ -174,11 +173,6 @@ static void the_fittest_is_asked(void **state) {
         {{.match = 11, .retires = true}, {.match = 10, .retires = true}, 0},
         {{.match = 11, .slow = true}, {.match = 10}, 3},
         {{.match = 10, .slow = true}, {.match = 11, .full = true}, 2},
-        {{.match = 11, .slow = true}, {.match = 10, .old = true}, 3},
-        {{.match = 11, .old = true}, {.match = 10}, 3},
-        {{.match = 10, .old = true}, {.match = 11, .full = true}, 2},
-        {{.match = 11, .old = true, .handed_ago_ms = 59999}, {.match = 10, .full = true}, 3},
-        {{.match = 11, .old = true, .handed_ago_ms = 60000}, {.match = 10, .full = true}, 2},
         {{.match = 11, .spare = true}, {.match = 10}, 3},
         {{.match = 11, .unseen_ms = 500}, {.match = 10, .unseen_ms = 499}, 3},
     };
@@ -215,7 +209,6 @@ static void one_is_asked_at_a_time(void **state) {
     c.info.leader = 2;
     nl_lead_changed(&c);
     assert_int_equal(dones, 1);
-    assert_int_equal(links[0].handed_ms, NOW);
     nl_lead_changed(&c);
     nl_lead_close(&c);
     assert_int_equal(dones, 1);
@@ -354,7 +347,6 @@ static void a_leader_far_from_most_hands_over(void **state) {
         {{.behind_ms = 499}, {.behind_ms = 500}, 0, false},
         {{.behind_ms = 500}, {.trip_ms = 500}, 2, true},
         {{.trip_ms = 500, .slow = true}, {.trip_ms = 500, .slow = true}, 0, true},  // all are slow
-        {{.trip_ms = 500, .old = true}, {.trip_ms = 500, .old = true}, 0, true},    // no status
         {{.silent = true, .trip_ms = 500}, {.silent = true, .trip_ms = 500}, 0, false},
         {{.trip_ms = 500, .spare = true}, {.trip_ms = 1}, 0, false},
     };
@@ -440,10 +432,6 @@ static void who_holds_back(void **state) {
         {false, true, {0}, {0}, true, true},
         {true, false, {0}, {.full = true}, false, false},
         {false, true, {0}, {.full = true}, false, true},
-        {true, false, {0}, {.old = true}, true, false},
-        // A leader of an older release cannot choose another successor.
-        {true, false, {.old = true}, {0}, true, false},
-        {false, true, {.old = true}, {0}, true, false},
         {true, false, {0}, {.slow = true}, true, false},
         {true, false, {0}, {.silent = true}, false, false},
         {true, false, {0}, {.spare = true}, false, false},
@@ -491,12 +479,11 @@ static void room_again_is_an_eighth_more(void **state) {
 static void what_is_known_of_a_disk(void **state) {
     (void)state;
     c.disk_free_bytes = 3;
-    nodes[3].old = true;
+    assert_false(nl_cluster_disk(&c, 2).known);
     hear();
     struct nl_cluster_disk own = nl_cluster_disk(&c, 1), two = nl_cluster_disk(&c, 2);
     assert_true(own.known && !own.full && own.free_bytes == 3 && own.free_min == 100 * MIB);
     assert_true(two.known && !two.full && two.free_bytes == 7 * MIB && two.free_min == 50 * MIB);
-    assert_false(nl_cluster_disk(&c, 3).known);
     assert_false(nl_cluster_disk(&c, 4).known);
 }
 

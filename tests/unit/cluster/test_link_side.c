@@ -31,7 +31,7 @@ struct pair {
 static bool takes_side(struct fixture *fixture, void *arg) {
     const struct pair *p = arg;
     (void)fixture;
-    return p->link->ready && p->link->side && nl_clock_mono_ms() >= p->link->side_at_ms;
+    return p->link->ready && nl_clock_mono_ms() >= p->link->side_at_ms;
 }
 
 static void start(struct pair *p) {

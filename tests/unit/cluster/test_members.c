@@ -11,14 +11,12 @@
 
 #include "cluster/raft/members.h"
 
-enum { RULES = 12 };
-
 #define VOTER(id_, name_) MEMBER(id_, name_, NL_MEMBERS_VOTER)
 #define STANDBY(id_, name_) MEMBER(id_, name_, NL_MEMBERS_STANDBY)
 #define MEMBER(id_, name_, role_)                                                             \
     {                                                                                         \
         .id = (id_), .name = (name_), .raft_address = name_ ":1", .grpc_address = name_ ":2", \
-        .role = (role_), .rules = RULES, .answers = true                                      \
+        .role = (role_), .has_run = true, .answers = true                                     \
     }
 
 // The leader's view of the members. Initially, node 1 leads three voters and the log ends at entry
@@ -30,12 +28,8 @@ struct view {
 
 static void look(struct view *v) {
     *v = (struct view){.list = {VOTER(1, "n1"), VOTER(2, "n2"), VOTER(3, "n3")}};
-    v->now = (struct nl_members){.list = v->list,
-                                 .n = 3,
-                                 .leader = 1,
-                                 .last_id = 10,
-                                 .rules = RULES,
-                                 .entry_committed = true};
+    v->now = (struct nl_members){
+        .list = v->list, .n = 3, .leader = 1, .last_id = 10, .entry_committed = true};
 }
 
 static struct nl_members_one *put(struct view *v, struct nl_members_one member) {
@@ -88,11 +82,11 @@ static void one_is_added(void **state) {
     expect(add(&v, N5), NL_MEMBERS_DO_SPARE, 11);
     struct nl_members_one *n5 = put(&v, N5);
     n5->role = NL_MEMBERS_SPARE;
-    n5->rules = 0;
+    n5->has_run = false;
     v.now.last_id = 11;
     expect(add(&v, N5), NL_MEMBERS_DONE, 11);  // a repeated request gives the same ID
     // After the node has started once, adding its name again is refused.
-    n5->rules = RULES;
+    n5->has_run = true;
     expect_refused(add(&v, N5), NL_MEMBERS_KNOWN_NAME, 11);
     v.now.changing = true;
     expect_wait(add(&v, (struct nl_members_one)VOTER(0, "n6")), NL_MEMBERS_UNCOMMITTED, 1);
@@ -137,7 +131,6 @@ static void dead_one_is_removed(void **state) {
     (void)state;
     look(&v);
     v.list[2].answers = false;
-    v.list[2].rules = RULES - 1;
     expect(ask(&v, NL_MEMBERS_REMOVE, 3), NL_MEMBERS_DO_REMOVE, 3);
 }
 
@@ -188,7 +181,7 @@ static void one_was_never_there(void **state) {
     look(&v);
     struct nl_members_one *n5 = put(&v, N5);
     n5->role = NL_MEMBERS_SPARE;
-    n5->rules = 0;
+    n5->has_run = false;
     n5->answers = false;
     n5->raft_address = "wrong:1";
     expect_refused(add(&v, again), NL_MEMBERS_NEVER_THERE, 11);
@@ -273,19 +266,6 @@ static void nine_are_enough(void **state) {
     expect_refused(add(&v, N5), NL_MEMBERS_TOO_MANY, 9);
 }
 
-static void old_programs_come_first(void **state) {
-    struct view v;
-    (void)state;
-    look(&v);
-    v.list[1].rules = RULES - 1;
-    expect_refused(add(&v, N5), NL_MEMBERS_OLD_PROGRAM, 2);
-    expect_refused(ask(&v, NL_MEMBERS_REMOVE, 3), NL_MEMBERS_OLD_PROGRAM, 2);
-    expect(ask(&v, NL_MEMBERS_REMOVE, 2), NL_MEMBERS_DO_REMOVE, 2);
-    expect(ask(&v, NL_MEMBERS_LEAD, 3), NL_MEMBERS_DO_TRANSFER, 3);
-    v.list[1].rules = 0;  // never started, so its feature version is unknown
-    expect_refused(add(&v, N5), NL_MEMBERS_SILENT, 2);
-}
-
 static void unknown_ones(void **state) {
     struct view v;
     struct nl_members_one member = N5;
@@ -312,7 +292,7 @@ static void one_that_joins_gets_a_vote(void **state) {
     struct nl_members_one *n5 = put(&v, N5);
     n5->role = NL_MEMBERS_SPARE;
     n5->answers = false;
-    n5->rules = 0;
+    n5->has_run = false;
     expect_wait(nl_members_tend(&v.now), NL_MEMBERS_ABSENT, 11);
     n5->joins = true;
     expect(nl_members_tend(&v.now), NL_MEMBERS_DO_STANDBY, 11);
@@ -323,7 +303,7 @@ static void one_that_joins_gets_a_vote(void **state) {
     expect_wait(nl_members_tend(&v.now), NL_MEMBERS_SILENT, 11);
     n5->answers = true;
     expect_wait(nl_members_tend(&v.now), NL_MEMBERS_SILENT, 11);  // has not reported that it is up
-    n5->rules = RULES;
+    n5->has_run = true;
     n5->behind = NL_MEMBERS_BEHIND_MAX + 1;
     expect_wait(nl_members_tend(&v.now), NL_MEMBERS_BEHIND, 11);
     n5->behind = NL_MEMBERS_BEHIND_MAX;
@@ -347,7 +327,7 @@ static void a_new_leader_begins(void **state) {
     struct nl_members_one *n6 = put(&v, (struct nl_members_one)STANDBY(12, "n6"));
     v.now.entry_committed = false;
     expect_wait(nl_members_tend(&v.now), NL_MEMBERS_NEW_LEADER, 1);
-    n6->rules = 0;  // restarted before it stored anything, and asks to join again
+    n6->has_run = false;  // restarted before it stored anything, and asks to join again
     n6->joins = true;
     expect_wait(nl_members_tend(&v.now), NL_MEMBERS_NEW_LEADER, 1);
     v.now.entry_committed = true;
@@ -420,7 +400,6 @@ int main(void) {
         cmocka_unit_test(majority_must_be_left),
         cmocka_unit_test(names_and_addresses_are_new),
         cmocka_unit_test(nine_are_enough),
-        cmocka_unit_test(old_programs_come_first),
         cmocka_unit_test(unknown_ones),
         cmocka_unit_test(one_that_joins_gets_a_vote),
         cmocka_unit_test(a_new_leader_begins),

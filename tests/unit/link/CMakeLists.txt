@@ -28,5 +28,5 @@ nl_unit_test(test_link_fleet SOURCES test_fleet.c LINK nl_link_fixture TIMEOUT 1
 if(TARGET nodelink-agent)
     nl_pytest(link_agent FILES test_agent.py test_machine.py test_names.py test_versions.py
         test_supervisor_killed.py LABELS integration ENV NL_SLOW=3)
-    nl_pytest(link_settings_model FILES test_settings_model.py LABELS integration)
+    nl_pytest(link_settings_model FILES test_settings_model.py LABELS integration ENV NL_SLOW=3)
 endif()

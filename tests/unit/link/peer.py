@@ -6,6 +6,7 @@ tests/integration/support/stock, which knows only the fixed fields.
 """
 
 import base64
+import contextlib
 import os
 import pathlib
 import queue
@@ -110,7 +111,7 @@ class Node(rpc.TaskServiceServicer):
     """A node that speaks the extensions."""
 
     def __init__(self, name="n1", epochs=None, port=0, token="secret", servers=(), tls=None,
-                 reading=True, ping_interval_ms=1000, host="127.0.0.1"):
+                 reading=True, ping_interval_ms=10000, host="127.0.0.1"):
         self.name = name
         self.reading = threading.Event()  # else nothing is read behind the Hello
         if reading:
@@ -268,5 +269,6 @@ class Agent:
             self.kill()
         pid = self.supervisor_pid()
         if pid:
-            os.kill(pid, signal.SIGQUIT)
+            with contextlib.suppress(ProcessLookupError):  # it was already exiting
+                os.kill(pid, signal.SIGQUIT)
             wait_for("supervisor's end", lambda: self.supervisor_pid() != pid)

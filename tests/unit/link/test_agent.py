@@ -282,14 +282,17 @@ def test_many_results_after_a_restart_of_the_server(tmp_path, cleanup):
     assert len(acked) == count and len(again.streams) == 1
 
 
-def test_link_killed_in_the_middle(one):
+def test_link_killed_in_the_middle(one, tmp_path):
     """The task's process goes on; a new link finds it and all of its output."""
     node, agent, stream = one
     size = 1_000_000
-    stream.run("t", GENERATE.format(seed=4, size=size, pause=0.05))
+    go = tmp_path / "go"
+    waits = f"; until [ -e {go} ]; do sleep 0.05; done"
+    stream.run("t", GENERATE.format(seed=4, size=size, pause=0.05) + waits)
     pid = stream.wait_started("t").pid
     agent.kill()
     assert alive(pid)
+    go.touch()
     agent.start()
     second = node.wait_stream(1)
     assert [t.task_id for t in second.hello.tasks] == ["t"]
@@ -302,17 +305,19 @@ def test_link_killed_in_the_middle(one):
 
 # ---- signals ---------------------------------------------------------------
 
-def test_term_leaves_the_tasks_running(one):
+def test_term_leaves_the_tasks_running(one, tmp_path):
     node, agent, stream = one
-    stream.run("t", "sleep 2; exit 6")
+    go = tmp_path / "go"
+    stream.run("t", f"until [ -e {go} ]; do sleep 0.05; done; exit 6")
     pid = stream.wait_started("t").pid
     assert agent.kill(signal.SIGTERM) == 0
-    assert any(r.WhichOneof("control") == "goodbye" for r in stream.responses)
+    wait_for("goodbye", lambda: any(r.WhichOneof("control") == "goodbye" for r in stream.responses))
     assert alive(pid)
     agent.start()
     second = node.wait_stream(1)
     second.run("new", "true")  # the supervisor's stop was taken back
     assert second.wait_final("new").result.kind == pb.TaskResult.EXITED
+    go.touch()
     assert second.wait_final("t").result.exit_code == 6
 
 
@@ -338,7 +343,7 @@ def test_quit_kills_the_tasks(one):
     pid = stream.wait_started("t").pid
     assert agent.kill(signal.SIGQUIT) == 0
     assert not alive(pid)
-    assert stream.final("t").result.kind == pb.TaskResult.CANCELLED
+    assert stream.wait_final("t").result.kind == pb.TaskResult.CANCELLED
     wait_for("the supervisor's end", lambda: agent.supervisor_pid() is None)
 
 
@@ -582,10 +587,13 @@ def test_stopped_supervisor_is_waited_for(one):
     assert stream.wait_final("t").result.exit_code == 3
 
 
-def test_stream_given_up_during_a_pause(one, tmp_path):
+def test_stream_given_up_during_a_pause(tmp_path, cleanup):
     """P2: what its node sent before it closed the stream waits in the socket. It may go on with
     another attempt by now."""
-    node, agent, stream = one
+    cleanup.append(node := Node(ping_interval_ms=1000))
+    cleanup.append(agent := Agent(tmp_path, [node.address]))
+    stream = node.wait_stream()
+    node.ping_interval_ms = 10000  # for the next stream
     agent.process.send_signal(signal.SIGSTOP)
     stopped = time.monotonic()
     stream.run("t", f"echo 1 >> {tmp_path}/runs")
@@ -856,14 +864,17 @@ def test_stock_server(stock):
     assert server.wait_final("sleep")["cancelled"]
 
 
-def test_stock_server_restarts(stock, cleanup):
+def test_stock_server_restarts(stock, cleanup, tmp_path):
     """The task goes on, its result comes on the next stream."""
     server, _ = stock
-    server.say(task="t", cmd="sleep 1; echo done; exit 9")
+    go = tmp_path / "go"
+    server.say(task="t", cmd=f"until [ -e {go} ]; do sleep 0.05; done; echo done; exit 9")
     wait_for("start", lambda: server.responses("t"))
     port = server.port
     server.stop()
     again = Stock(port)
     cleanup.append(again)
+    again.wait(event="connected")  # output that was sent to the old stream is not repeated
+    go.touch()
     assert again.wait_final("t")["exit_code"] == 9
     assert again.output("t") == b"done\n"

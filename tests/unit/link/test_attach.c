@@ -1,5 +1,5 @@
 // Transcripts of the link's core and the supervisor: what an attach brings, what was lost on the
-// way, a supervisor that is too old, does not answer, or does not come back.
+// way, a supervisor that is old, does not answer, or does not come back.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -9,10 +9,10 @@
 #include <cmocka.h>
 
 #include "agent/supervisor/client.h"
+#include "common/proto/upgrade.h"
 #include "tests/unit/link/fixture.h"
 
-// The supervisor versions that added these.
-enum { PROTOCOL_INPUT = 3, PROTOCOL_HOSTS = 4, PROTOCOL_CONTEXT = 6 };
+enum { OLD_PROTOCOL = NL_SUP_PROTOCOL_SUPPORTED - 1 };
 
 #define RUNNING NODELINK__V1__TASK_REF__PHASE__RUNNING
 #define FINISHED NODELINK__V1__TASK_REF__PHASE__FINISHED
@@ -122,7 +122,7 @@ static void newer_supervisor(void **state) {
     fx_expect(&f, "sup attach\nconnect 1 a:1\n");
     fx_close(&f);
     fx_init(&f, "a:1");
-    fx_attach_to(&f, NL_SUP_PROTOCOL_OLDEST, 0);  // the oldest that will do
+    fx_attach_to(&f, 1, 0);
     fx_expect(&f, "sup attach\nconnect 1 a:1\n");
     fx_close(&f);
 }
@@ -157,7 +157,7 @@ static void other_users_need_a_supervisor_that_knows_them(void **state) {
     fx_sup_down(&f);
     ask_as(&f, "early", "www");
     fx_forget(&f);
-    fx_attach_to(&f, PROTOCOL_HOSTS - 1, 0);
+    fx_attach_to(&f, OLD_PROTOCOL, 0);
     assert_null(strstr(f.transcript, "sup run"));
     assert_non_null(
         strstr(f.transcript, "final early failure exit=-1 not-started 'the agent was upgraded"));
@@ -168,36 +168,6 @@ static void other_users_need_a_supervisor_that_knows_them(void **state) {
     ask_as(&f, "t", "www");
     assert_non_null(
         strstr(f.transcript, "final t failure exit=-1 not-started 'the agent doesn't run as root"));
-    fx_close(&f);
-}
-
-// Nothing is said to it, its tasks are not reported as if they were known, no node is bothered;
-// when it has ended the next one is as any.
-static void supervisor_too_old(void **state) {
-    (void)state;
-    struct fixture f;
-    fx_init(&f, "a:1");
-    f.hide_logs = false;
-    fx_attach_to(&f, NL_SUP_PROTOCOL_OLDEST - 1, 1);
-    fx_expect(&f,
-              "sup attach\nlog the supervisor is too old; its tasks continue but are not reported: "
-              "it speaks version 0 of its protocol, this agent needs 1: start the agent's earlier "
-              "version again, or let the supervisor end with its tasks (kill -TERM 7), then a new "
-              "one is started\n");
-    fx_sup_task(&f, "t", RUNNING, 0);
-    fx_advance(&f, 60000);
-    fx_expect(&f, "");
-    fx_sup_down(&f);
-    fx_attach(&f, 1);
-    fx_sup_task(&f, "t", FINISHED, 0);
-    fx_headers(&f, f.call, true);
-    assert_non_null(strstr(f.transcript, "hello last=0 t/1=finished\n"));
-    fx_close(&f);
-    fx_init(&f, "a:1");
-    fx_attach_to(&f, NL_SUP_PROTOCOL_OLDEST - 1, 0);
-    fx_forget(&f);
-    fx_stop(&f, true);  // without waiting for an end that nobody asked it for
-    fx_expect(&f, "exit\n");
     fx_close(&f);
 }
 
@@ -566,7 +536,7 @@ static void another_key_is_said_by_a_new_stream(void **state) {
     fx_close(&f);
 }
 
-enum feature { PLAIN, SECRETS, INPUT, TERMINAL, BOUNDS, USED_LABEL, UNUSED_LABEL };
+enum feature { PLAIN, SECRETS, INPUT, TERMINAL, BOUNDS, LABEL, COPY, UPGRADE };
 
 static void ask_with(struct fixture *f, enum feature feature) {
     Nodelink__V1__ShellOptions options = NODELINK__V1__SHELL_OPTIONS__INIT;
@@ -578,42 +548,46 @@ static void ask_with(struct fixture *f, enum feature feature) {
     options.terminal = feature == TERMINAL ? &terminal : NULL;
     options.bounds = feature == BOUNDS ? &bounds : NULL;
     char *context[] = {(char *)"NODELINK_LABEL_A=1"};
-    char *argv[] = {(char *)"printenv", (char *)"NODELINK_LABEL_A"};
+    char *argv[] = {(char *)"--", (char *)(feature == UPGRADE ? NL_UPGRADE_DIR : "/tmp/")};
     options.context_env = context;
-    options.n_context_env = feature == USED_LABEL || feature == UNUSED_LABEL;
-    options.argv = argv;
-    options.n_argv = feature == USED_LABEL ? 2 : 0;
+    options.n_context_env = feature == LABEL;
+    options.administrator = options.health_check = options.record = true;
+    if (feature == COPY || feature == UPGRADE) {
+        options.builtin = (char *)"receive";
+        options.input = true;
+        options.argv = argv;
+        options.n_argv = 2;
+    }
     fx_shell_with(f, 1, "t", 1, &options);
 }
 
-static void each_feature_needs_a_supervisor_that_knows_it(void **state) {
+static void an_old_supervisor_gets_only_plain_commands(void **state) {
     (void)state;
     static const struct {
         enum feature feature;
         uint32_t version;
-        const char *certificate, *said;
+        bool runs;
     } CASES[] = {
-        {PLAIN, NL_SUP_PROTOCOL_OLDEST, NULL, "sup run t/1"},
-        {SECRETS, NL_SUP_PROTOCOL_OLDEST, NULL, "not support secrets"},
-        {SECRETS, NL_SUP_PROTOCOL_VERSION, "key", "sup run t/1"},
-        {INPUT, PROTOCOL_INPUT, NULL, "sup run t/1"},
-        {TERMINAL, PROTOCOL_INPUT - 1, NULL, "not support standard input"},
-        {TERMINAL, PROTOCOL_INPUT, NULL, "sup run t/1"},
-        {BOUNDS, PROTOCOL_HOSTS - 1, NULL, "resource limits"},
-        {BOUNDS, PROTOCOL_HOSTS, NULL, "sup run t/1"},
-        {USED_LABEL, PROTOCOL_CONTEXT - 1, NULL, "labels or parameters"},
-        {USED_LABEL, PROTOCOL_CONTEXT, NULL, "sup run t/1"},
-        {UNUSED_LABEL, PROTOCOL_CONTEXT - 1, NULL, "sup run t/1"},
+        {PLAIN, 1, true},
+        {UPGRADE, 1, false},
+        {UPGRADE, 4, true},
+        {COPY, OLD_PROTOCOL, false},
+        {SECRETS, OLD_PROTOCOL, false},
+        {INPUT, OLD_PROTOCOL, false},
+        {TERMINAL, OLD_PROTOCOL, false},
+        {BOUNDS, OLD_PROTOCOL, false},
+        {LABEL, OLD_PROTOCOL, false},
+        {SECRETS, NL_SUP_PROTOCOL_SUPPORTED, true},
+        {TERMINAL, NL_SUP_PROTOCOL_SUPPORTED, true},
     };
     for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
         struct fixture f;
         fx_init(&f, "a:1");
-        f.certificate = CASES[i].certificate;
         fx_attach_to(&f, CASES[i].version, 0);
         fx_headers(&f, 1, true);
         fx_welcome(&f, 1, 1);
         ask_with(&f, CASES[i].feature);
-        fx_expect_part(&f, CASES[i].said);
+        fx_expect_part(&f, CASES[i].runs ? "sup run t/1" : "accepts only plain commands");
         fx_close(&f);
     }
 }
@@ -628,7 +602,7 @@ static void only_a_new_supervisor_clears_earlier_attempts(void **state) {
     request.created_ms = 7;
     request.task_case = NODELINK__V1__TASK_REQUEST__TASK_TASK_CANCEL;
     request.task_cancel = &cancel;
-    for (uint32_t version = 5; version <= 6; version++) {
+    for (uint32_t version = OLD_PROTOCOL; version <= NL_SUP_PROTOCOL_SUPPORTED; version++) {
         struct fixture f;
         fx_init(&f, "a:1");
         fx_attach_to(&f, version, 0);
@@ -636,7 +610,7 @@ static void only_a_new_supervisor_clears_earlier_attempts(void **state) {
         fx_welcome(&f, 1, 1);
         fx_expect_no(&f, "sup cancel");
         fx_request(&f, 1, &request);
-        fx_expect(&f, version == 6 ? "sup cancel t ''\n" : "");
+        fx_expect(&f, version != OLD_PROTOCOL ? "sup cancel t ''\n" : "");
         fx_close(&f);
     }
 }
@@ -694,7 +668,6 @@ int main(void) {
         cmocka_unit_test(new_link_finds_its_tasks),
         cmocka_unit_test(attach_counts_tasks_not_messages),
         cmocka_unit_test(newer_supervisor),
-        cmocka_unit_test(supervisor_too_old),
         cmocka_unit_test(other_users_need_a_supervisor_that_knows_them),
         cmocka_unit_test(supervisor_that_does_not_answer),
         cmocka_unit_test(supervisor_that_falls_silent),
@@ -713,7 +686,7 @@ int main(void) {
         cmocka_unit_test(forgotten_task_is_kept_for_an_hour),
         cmocka_unit_test(words_that_make_no_sense_change_nothing),
         cmocka_unit_test(another_key_is_said_by_a_new_stream),
-        cmocka_unit_test(each_feature_needs_a_supervisor_that_knows_it),
+        cmocka_unit_test(an_old_supervisor_gets_only_plain_commands),
         cmocka_unit_test(only_a_new_supervisor_clears_earlier_attempts),
         cmocka_unit_test(supervisor_that_leaves_a_run_unanswered),
         cmocka_unit_test(answered_supervisor_owes_nothing),

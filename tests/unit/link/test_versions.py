@@ -1,4 +1,4 @@
-"""A link and a supervisor of different versions: either they work, or the link says what to do.
+"""A link and a supervisor of different versions: both keep the running tasks.
 
 The real program has one version; the other side is written here, on the socket's own protocol.
 """
@@ -70,7 +70,7 @@ class Supervisor:
     def __init__(self, state, version):
         state.mkdir(mode=0o700, exist_ok=True)
         self.version = version
-        self.got, self.attaches = [], 0
+        self.got = []
         self.lock = open(state / "lock", "w")
         fcntl.flock(self.lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         self.path = state / "supervisor.sock"
@@ -94,7 +94,6 @@ class Supervisor:
         while (message := frames.receive()) is not None:
             self.got.append(message.WhichOneof("body"))
             if message.HasField("attach"):
-                self.attaches += 1
                 frames.send(
                     sup.FromSupervisor(
                         attached=sup.SupAttached(
@@ -187,24 +186,3 @@ def test_supervisor_of_a_later_version(world, tmp_path):
     wait_for("the cancel", lambda: "cancel" in supervisor.got)
     agent.kill()
     supervisor.stop()
-
-
-def test_supervisor_that_is_too_old(world, tmp_path):
-    """The link says so and what to do, leaves it alone, and starts another when it has ended."""
-    node, start = world
-    supervisor = Supervisor(tmp_path / "state", OLDEST - 1)
-    agent = start()
-    wait_for("its word", lambda: "the supervisor is too old; its tasks continue" in agent.log())
-    assert f"kill -TERM {os.getpid()}" in agent.log()
-    wait_for("its own supervisor found that one", lambda: not agent.supervisor_pid())
-    assert agent.process.poll() is None
-    assert supervisor.got == ["attach"] and not node.streams
-    agent.kill(15)  # the one that was told nothing goes on
-    agent.start()
-    wait_for("another attach", lambda: supervisor.attaches == 2)
-    assert supervisor.got == ["attach", "attach"] and not node.streams
-    supervisor.stop()
-    stream = node.wait_stream()
-    assert not stream.hello.tasks
-    stream.run("t", "exit 3")
-    assert stream.wait_final("t").result.exit_code == 3

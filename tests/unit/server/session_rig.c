@@ -294,6 +294,7 @@ void rig_hello(struct rig *rig, uint32_t capacity, const char *running, const ch
     Nodelink__V1__TaskRef refs[2], *pointers[2];
     const char *ids[2] = {running, finished};
     hello.journal_id = nl_message_text("journal");
+    hello.version = nl_message_text(rig->version);
     hello.capacity = capacity;
     hello.beats = rig->beats;
     hello.slow_beats = rig->slow_beats;

@@ -26,6 +26,7 @@ struct rig {
     bool extended;                     // for rig_again
     bool standby;                      // for rig_again
     bool leave_orphans;                // for rig_again
+    const char *version;               // of the agent; or NULL
     bool beats, input, hosts, shells;  // the agent takes them
     bool slow_beats;                   // the same
     uint64_t slow_beat_ms;             // what the node offers to idle agents

@@ -103,7 +103,6 @@ static void gaps_are_narrowed_to_what_all_nodes_lack(void **state) {
     Nodelink__V1__ReadAuditReply reply = NODELINK__V1__READ_AUDIT_REPLY__INIT;
     Nodelink__V1__AuditGap gap = NODELINK__V1__AUDIT_GAP__INIT, *list = &gap;
     (void)state;
-    reply.all_nodes = true;
     reply.n_gaps = 1;
     reply.gaps = &list;
     for (uint64_t from_ms = 10; from_ms <= 15; from_ms += 5) {
@@ -111,7 +110,6 @@ static void gaps_are_narrowed_to_what_all_nodes_lack(void **state) {
         gap.to_ms = from_ms + 10;
         nl_audit_merge_add(&merge, &reply);
     }
-    add(&merge, "", false);  // an older node keeps no copies, so it cannot fill a gap
     assert_int_equal(merge.n_gaps, 1);
     assert_int_equal(merge.gaps[0].from_ms, 15);
     assert_int_equal(merge.gaps[0].to_ms, 20);

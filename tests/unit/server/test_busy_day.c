@@ -25,7 +25,7 @@ static struct nl_retention default_retention(void) {
     struct nl_config_error error;
     int next_argument;
     assert_int_equal(nl_settings_load(&settings, NULL, 1, argv, &next_argument, &error), NL_OK);
-    struct nl_retention keep = nl_housekeeper_retention(&settings, NL_STATE_RULES);
+    struct nl_retention keep = nl_housekeeper_retention(&settings);
     nl_settings_close(&settings);
     return keep;
 }

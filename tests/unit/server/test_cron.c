@@ -13,7 +13,7 @@
 
 #include "common/base/err.h"
 #include "common/config/cron.h"
-#include "server/jobs/timezone.h"
+#include "common/config/timezone.h"
 
 static int64_t utc(const char *text) {
     struct tm tm = {0};

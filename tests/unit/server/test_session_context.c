@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "common/proto/messages.h"
-#include "common/proto/task_features.h"
 #include "server/agents/session_slots.h"
 #include "tests/unit/server/session_rig.h"
 
@@ -46,27 +45,6 @@ static void test_older_agent_gets_plain_variables(void **state) {
     assert_string_equal(rig.last->shell_execute->env[1], "A=1");
 }
 
-static void test_secrets_on_an_older_agent(void **state) {
-    Nodelink__V1__Secrets secrets = NODELINK__V1__SECRETS__INIT;
-    Nodelink__V1__Hello hello = NODELINK__V1__HELLO__INIT;
-    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
-    (void)state;
-    hello.sealing_certificate = nl_message_text("certificate");
-    rig.core->features = nl_task_agent_features(&hello);
-    spec.secrets = &secrets;
-    spec.traceparent = nl_message_text("00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01");
-    rig_submit_spec(&rig, "t1", spec);
-    rig_expect(&rig, "run t1");
-    assert_int_equal(rig.last->shell_execute->n_env, 0);  // the secrets are bound to it
-
-    spec.cmd = nl_message_text("echo ${NODELINK_LABEL_ZONE:-}");
-    rig_submit_spec(&rig, "t2", spec);
-    rig_commit(&rig);
-    const struct nl_task *task = nl_state_task(rig.fx.state, "t2");
-    assert_int_equal(task->result->kind, NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED);
-    assert_non_null(strstr(task->result->reason, "upgrade the agent"));
-}
-
 static bool is_stored(void *user, const struct nl_task *task) {
     (void)task;
     return *(bool *)user;
@@ -93,7 +71,6 @@ static void test_task_waits_for_its_input(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_older_agent_gets_plain_variables, setup, teardown),
-        cmocka_unit_test_setup_teardown(test_secrets_on_an_older_agent, setup, teardown),
         cmocka_unit_test_setup_teardown(test_task_waits_for_its_input, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

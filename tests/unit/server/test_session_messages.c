@@ -5,6 +5,7 @@
 
 #include "common/base/err.h"
 #include "common/proto/messages.h"
+#include "common/proto/upgrade.h"
 #include "tests/unit/server/session_rig.h"
 
 static struct rig rig;
@@ -327,6 +328,7 @@ static void secrets_go_only_to_who_can_open_them(void **state) {
         rig_reopen(&rig, true);
         rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
         hello.sealing_certificate = nl_message_text(opens == 1 ? "certificate" : "");
+        hello.shells = true;
         frame.agent_id = nl_message_text("a1");
         frame.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_HELLO;
         frame.hello = &hello;
@@ -354,13 +356,17 @@ static void secrets_go_only_to_who_can_open_them(void **state) {
     }
 }
 
-static void what_older_nodes_did_not_keep_is_known(void **state) {
+static void an_early_registration_is_repeated(void **state) {
     (void)state;
-    for (uint32_t rules = NL_STATE_RULES_HOSTS - 1; rules <= NL_STATE_RULES_HOSTS; rules++) {
+    for (uint32_t rules = 18; rules <= 19; rules++) {
         Nodelink__V1__TaskResponse frame = NODELINK__V1__TASK_RESPONSE__INIT;
         Nodelink__V1__Hello hello = NODELINK__V1__HELLO__INIT;
         rig_reopen(&rig, true);
+        fx_close(&rig.fx);  // a state never returns to an earlier version
+        fx_open(&rig.fx, nullptr);
         rig.fx.rules = rules;
+        fx_node_up(&rig.fx, 1, 1);
+        fx_token(&rig.fx, "a1", 1);
         rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
         hello.sealing_certificate = nl_message_text("certificate");
         frame.agent_id = nl_message_text("a1");
@@ -368,8 +374,10 @@ static void what_older_nodes_did_not_keep_is_known(void **state) {
         frame.hello = &hello;
         rig_frame(&rig, &frame);
         rig_commit(&rig);
-        assert_int_equal(nl_session_core_unsaid(rig.core, rig.fx.state),
-                         rules < NL_STATE_RULES_HOSTS);
+        assert_int_equal(nl_session_core_state(rig.core), NL_SESSION_ACTIVE);
+        rig.fx.rules = 19;
+        rig_submit(&rig, "t1");
+        assert_int_equal(nl_session_core_state(rig.core) == NL_SESSION_CLOSING, rules < 19);
     }
 }
 
@@ -530,23 +538,6 @@ static void no_timer_while_so_many_are_under_way(void **state) {
     assert_int_equal(nl_session_core_deadline(rig.core), rig.now + 2000);  // the next ping
 }
 
-static void only_the_own_registration_lacks_something(void **state) {
-    (void)state;
-    Nodelink__V1__TaskResponse frame = rig_response(&rig, "");
-    Nodelink__V1__Hello hello = NODELINK__V1__HELLO__INIT;
-    hello.sealing_certificate = nl_message_text("certificate");
-    frame.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_HELLO;
-    frame.hello = &hello;
-    rig_active(&rig, 0);  // This Hello has no certificate for encrypting secrets.
-    assert_false(nl_session_core_unsaid(rig.core, rig.fx.state));
-    rig_again(&rig);
-    rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
-    rig_frame(&rig, &frame);
-    rig_commit(&rig);
-    fx_register(&rig.fx, (struct fx_hello){.agent = "a1"});
-    assert_false(nl_session_core_unsaid(rig.core, rig.fx.state));
-}
-
 // ---- kinds of tasks --------------------------------------------------------
 
 enum need { INPUT, TERMINAL, BUILTIN, USER, BOUNDS, NEEDS };
@@ -587,6 +578,46 @@ static void an_agent_gets_only_what_it_knows(void **state) {
             assert_int_equal(options->bounds != NULL, need == BOUNDS);
         }
     }
+}
+
+static void expect_refusal(const char *reason) {
+    rig_expect(&rig, "finish t1");
+    assert_non_null(strstr(rig.pending[0].command->task_finish->result->reason, reason));
+}
+
+static void open_outdated(bool input) {
+    rig_reopen(&rig, true);
+    rig.version = "0.1.0+abcdef0";
+    rig.input = rig.hosts = rig.shells = input;
+    rig_active(&rig, 0);
+}
+
+static void an_outdated_agent_gets_only_plain_commands(void **state) {
+    (void)state;
+    for (int need = 0; need < NEEDS; need++) {
+        open_outdated(true);
+        submit_in_need((enum need)need);
+        expect_refusal("agent a1 runs 0.1.0, which accepts only plain commands");
+    }
+    open_outdated(true);
+    rig_submit(&rig, "t1");
+    rig_expect(&rig, "run t1");
+}
+
+static void an_outdated_agent_gets_its_upgrade(void **state) {
+    char *argv[] = {nl_message_text("--"), nl_message_text(NL_UPGRADE_DIR)};
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    (void)state;
+    spec.builtin = nl_message_text("receive");
+    spec.input = true;
+    spec.argv = argv;
+    spec.n_argv = 2;
+    open_outdated(true);
+    rig_submit_spec(&rig, "t1", spec);
+    rig_expect(&rig, "run t1");
+    open_outdated(false);
+    rig_submit_spec(&rig, "t1", spec);
+    expect_refusal("cannot receive files");
 }
 
 static void recording_follows_the_setting_of_the_moment(void **state) {
@@ -675,15 +706,16 @@ int main(void) {
         EXTENDED(a_registration),
         EXTENDED(a_start),
         EXTENDED(secrets_go_only_to_who_can_open_them),
-        EXTENDED(what_older_nodes_did_not_keep_is_known),
+        EXTENDED(an_early_registration_is_repeated),
         EXTENDED(a_tail),
         EXTENDED(a_tail_has_a_bound),
         EXTENDED(a_stock_agents_tail_is_taken_as_it_is),
         EXTENDED(files_and_recordings_stay_out_of_the_log),
         EXTENDED(what_was_never_sent_wrote_nothing),
         EXTENDED(no_timer_while_so_many_are_under_way),
-        EXTENDED(only_the_own_registration_lacks_something),
         EXTENDED(an_agent_gets_only_what_it_knows),
+        EXTENDED(an_outdated_agent_gets_only_plain_commands),
+        EXTENDED(an_outdated_agent_gets_its_upgrade),
         EXTENDED(recording_follows_the_setting_of_the_moment),
         EXTENDED(words_count_more_than_the_command),
         EXTENDED(other_docker_operations),

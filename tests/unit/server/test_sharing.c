@@ -177,26 +177,29 @@ static void many_clones_are_found(void **state) {
     assert_int_equal(count(), 1);
 }
 
-// When a whole fleet restarts, the number of tracked agents is limited and the oldest entry is
-// evicted.
-static void memory_is_bounded(void **state) {
-    struct nl_agent agent = {.boot_id = (char *)"b1", .hostname = (char *)"web1"};
-    char id[16];
+static void an_expired_id_makes_no_difference_to_others(void **state) {
+    struct nl_agent agent = {.id = (char *)"a0", .hostname = (char *)"web1"};
     (void)state;
+    nl_sharing_on_register(sharing, now_ms, &agent);
+    now_ms += NL_SHARING_FORGET_MS - 10000;
     for (int i = 0; i < 3; i++) {
         registers(original);
         registers(copy);
     }
+    now_ms += 10000;
+    agent.id = (char *)"a2";
+    nl_sharing_on_register(sharing, now_ms, &agent);  // removes a0
     assert_int_equal(count(), 1);
-    agent.id = id;
-    for (int i = 0; i < 4095; i++) {
-        snprintf(id, sizeof id, "f%d", i);
-        nl_sharing_on_register(sharing, now_ms, &agent);
+    assert_string_equal(hosts("a1"), "web2 web1");
+}
+
+static void a_stock_agent_beside_another_one_is_found(void **state) {
+    (void)state;
+    for (int i = 0; i < 3; i++) {
+        registers((struct fx_hello){.stock = 1});
+        registers(original);
     }
-    assert_int_equal(count(), 1);
-    snprintf(id, sizeof id, "last");
-    nl_sharing_on_register(sharing, now_ms, &agent);
-    assert_int_equal(count(), 0);
+    assert_string_equal(hosts("a1"), "web1 ");
 }
 
 static void one_that_comes_again_has_not_returned(void **state) {
@@ -218,7 +221,8 @@ int main(void) {
         TEST(a_clone_in_a_crash_loop_is_found),
         TEST(without_a_boot_id_the_host_tells),
         TEST(many_clones_are_found),
-        TEST(memory_is_bounded),
+        TEST(an_expired_id_makes_no_difference_to_others),
+        TEST(a_stock_agent_beside_another_one_is_found),
         TEST(one_that_comes_again_has_not_returned),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -8,6 +8,7 @@
 #include "cluster/state/orphans.h"
 #include "cluster/state/runs/kept.h"
 #include "cluster/state/runs/unfinished_index.h"
+#include "common/proto/outdated.h"
 
 struct check {
     const struct nl_state *state;
@@ -142,10 +143,7 @@ static bool check_agent(struct check *c, const struct nl_rec *rec) {
     c->active += active;
     c->counts.agents[a->connection]++;
     c->counts.agents_total += a->connection != NL_AGENT_DELETED;
-    c->counts.agents_marked += a->marked;
     c->counts.agents_held += a->held;
-    c->counts.agents_paused += a->paused != NULL;
-    c->counts.agents_sealing += a->sealing_certificate != NULL;
     return true;
 }
 
@@ -180,8 +178,6 @@ static void count_spec(struct check *c, const struct nl_task *t) {
     bool large = terminal && bytes > NL_SPEC_SMALL && !nl_task_spec_trimmed(t);
     c->counts.specs_large += large;
     c->specs_large_bytes += large ? bytes : 0;
-    c->counts.specs_trimmed += nl_task_spec_trimmed(t);
-    c->counts.specs_traced += t->spec->traceparent[0] != '\0';
 }
 
 static bool check_task(struct check *c, const struct nl_rec *rec) {
@@ -279,9 +275,11 @@ static bool check_fleet(struct check *c) {
     const struct nl_agent *troubled = nl_state_troubled_next(s, NULL), *a = NULL;
     uint64_t owned[NL_OWNERS_MAX] = {0};
     while ((a = nl_state_agent_next(s, a != NULL ? a->id : NULL)) != NULL) {
-        if (a->connection == NL_AGENT_CONNECTED && a->facts != NULL &&
-            (a->facts->disk_low || a->facts->config_error[0] != '\0' ||
-             a->facts->disk_error[0] != '\0')) {
+        bool reports =
+            a->facts != NULL && (a->facts->disk_low || a->facts->config_error[0] != '\0' ||
+                                 a->facts->disk_error[0] != '\0');
+        if (a->connection == NL_AGENT_CONNECTED &&
+            (reports || nl_version_is_outdated(a->version))) {
             MUST(c, a == troubled, "agent", a->id);
             troubled = nl_state_troubled_next(s, a);
         }

@@ -285,33 +285,9 @@ static void test_nothing_is_left_of_one_without_tasks(void **state) {
         fx_expect(delete_agent(&fx, "a", true), NL_OUTCOME_OK);
         assert_null(nl_state_agent(fx.state, "a"));
         nl_state_counts(fx.state, &counts);
-        assert_int_equal(counts.agents_paused, 0);
-        assert_int_equal(counts.agents_sealing, 0);
+        assert_int_equal(counts.agents_total, 0);
         fx_close(&fx);
     }
-}
-
-// A snapshot keeps the older format version while no agent has labels from the cluster, so that
-// older nodes can load it.
-static void test_snapshot_version(void **state) {
-    (void)state;
-    struct fx fx;
-    size_t len;
-    fx_open(&fx, NULL);
-    fx.rules = NL_STATE_RULES_SAFE - 1;
-    fx_agent(&fx, "a");
-    uint8_t *data = fx_snapshot(fx.state, &len);
-    assert_int_equal(data[6], 3);  // byte 6 is the snapshot format version
-    free(data);
-    fx_expect(label_agent(&fx, "a", "role", "web"), NL_OUTCOME_OK);
-    data = fx_snapshot(fx.state, &len);
-    assert_int_equal(data[6], 5);
-    free(data);
-    fx_expect(label_agent(&fx, "a", "role", NULL), NL_OUTCOME_OK);
-    data = fx_snapshot(fx.state, &len);
-    assert_int_equal(data[6], 3);
-    free(data);
-    fx_close(&fx);
 }
 
 static void test_tokens_at_their_bounds(void **state) {
@@ -527,28 +503,6 @@ static void test_deleted_twice_it_stays_for_the_later_tasks(void **state) {
     fx_close(&fx);
 }
 
-static uint8_t snapshot_version(const struct fx *fx) {
-    size_t len;
-    uint8_t *data = fx_snapshot(fx->state, &len), version = data[6];
-    free(data);
-    return version;
-}
-
-static void test_each_novelty_raises_the_snapshot_version(void **state) {
-    (void)state;
-    struct fx fx;
-    fx_open(&fx, NULL);
-    fx.rules = NL_STATE_RULES_SAFE - 1;
-    fx_agent(&fx, "a");
-    fx_expect(make_token(&fx, "t", 1, NULL), NL_OUTCOME_OK);
-    assert_int_equal(snapshot_version(&fx), 5);
-    fx_expect(fx_pause(&fx, "a", "disk"), NL_OUTCOME_OK);
-    assert_int_equal(snapshot_version(&fx), 7);
-    fx_register(&fx, (struct fx_hello){.agent = "a", .sealing_certificate = "certificate"});
-    assert_int_equal(snapshot_version(&fx), 8);
-    fx_close(&fx);
-}
-
 static void test_a_pause_says_whether_it_is_news(void **state) {
     (void)state;
     static const struct {
@@ -594,7 +548,6 @@ int main(void) {
         cmocka_unit_test(test_a_deleted_one_comes_back),
         cmocka_unit_test(test_a_pause_ends_with_the_agent),
         cmocka_unit_test(test_nothing_is_left_of_one_without_tasks),
-        cmocka_unit_test(test_snapshot_version),
         cmocka_unit_test(test_tokens_at_their_bounds),
         cmocka_unit_test(test_a_token_ends_to_the_millisecond),
         cmocka_unit_test(test_a_revoked_token_makes_room),
@@ -604,7 +557,6 @@ int main(void) {
         cmocka_unit_test(test_so_many_labels),
         cmocka_unit_test(test_deleted_ones_go_with_their_last_tasks),
         cmocka_unit_test(test_deleted_twice_it_stays_for_the_later_tasks),
-        cmocka_unit_test(test_each_novelty_raises_the_snapshot_version),
         cmocka_unit_test(test_a_pause_says_whether_it_is_news),
         cmocka_unit_test(test_certificates_are_kept_from_their_rules_on),
     };

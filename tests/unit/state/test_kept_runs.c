@@ -257,13 +257,6 @@ static void test_kept_runs_leave_half_of_the_room_to_others(void **unused) {
     fx_check(fx.state);
 }
 
-static uint8_t snapshot_version(void) {
-    size_t len;
-    uint8_t *data = fx_snapshot(fx.state, &len), version = data[NL_FRAME_HEAD + 1];
-    free(data);
-    return version;
-}
-
 static void test_it_starts_with_its_feature_version(void **unused) {
     (void)unused;
     open_at(NL_STATE_RULES_SHELLS - 1);
@@ -272,11 +265,9 @@ static void test_it_starts_with_its_feature_version(void **unused) {
     expire_all();
     assert_true(!has_run("expires") && count_tasks() == 0);
     run_schedule("s", "stays", "0");
-    assert_int_equal(snapshot_version(), 10);  // release 0.2.0 reads no later one
     fx.rules = NL_STATE_RULES_SHELLS;
     expire_all();
     assert_true(has_run("stays") && count_tasks() == 1);
-    assert_int_equal(snapshot_version(), 11);
 }
 
 int main(void) {

@@ -229,8 +229,6 @@ static void compare_all(void) {
             expected.agents[m->agents[i].connection]++;
             bool deleted = m->agents[i].connection == NL_AGENT_DELETED;
             expected.agents_total += !deleted;
-            expected.agents_marked += deleted;
-            expected.agents_sealing += m->agents[i].sealing_certificate[0] != '\0';
         }
     }
     for (int i = 0; i < MODEL_TASKS; i++) {

@@ -7,6 +7,7 @@
 
 #include "cluster/state/frame.h"
 #include "common/base/err.h"
+#include "common/proto/feature_version.h"
 #include "tests/unit/state/fixture.h"
 
 static struct fx fx;
@@ -55,7 +56,8 @@ static void test_what_a_version_says(void **unused) {
 static void expect_common(uint32_t rules, uint64_t node) {
     static const uint64_t members[] = {1, 2, 3};
     uint64_t got = 0;
-    assert_int_equal(nl_state_common_rules(fx.state, members, 3, &got), rules);
+    assert_int_equal(nl_state_common_rules(fx.state, members, 3, NL_FEATURE_VERSION_OLDEST, &got),
+                     rules);
     assert_int_equal(got, node);
 }
 
@@ -66,9 +68,9 @@ static void test_the_oldest_node_decides(void **unused) {
     nl_state_version_text("0.2.0", NL_STATE_RULES, mine, sizeof mine);
     nl_state_version_text("0.3.0", NL_STATE_RULES + 3, newer, sizeof newer);
     fx_open(&fx, NULL);
+    fx.rules = NL_STATE_RULES_UNSAID;
     node_up(1, mine);
     node_up(2, mine);
-    expect_common(NL_STATE_RULES_UNSAID, 3);  // never seen: of whatever version
     node_up(3, "0.1.0");
     expect_common(NL_STATE_RULES_UNSAID, 3);
     node_up(3, mine);
@@ -77,6 +79,31 @@ static void test_the_oldest_node_decides(void **unused) {
     expect_common(NL_STATE_RULES, 0);
     node_up(2, "0.1.9+rules.2");
     expect_common(2, 2);
+    fx_close(&fx);
+}
+
+static void test_a_node_that_was_never_up_counts_as_the_given_version(void **) {
+    static const uint64_t members[] = {1, 2};
+    char mine[64];
+    uint64_t got = 0;
+    nl_state_version_text("0.6.0", NL_STATE_RULES, mine, sizeof mine);
+    fx_open(&fx, NULL);
+    fx.rules = NL_STATE_RULES_UNSAID;
+    node_up(1, mine);
+    assert_int_equal(nl_state_common_rules(fx.state, members, 2, 7, &got), 7);
+    assert_int_equal(got, 2);
+    assert_int_equal(nl_state_common_rules(fx.state, members, 2, NL_FEATURE_VERSION_OLDEST, &got),
+                     NL_FEATURE_VERSION_OLDEST);
+    assert_false(nl_state_is_supported(fx.state));
+    fx_close(&fx);
+}
+
+// A restored backup can contain the record of an old node whose id a new member has.
+static void test_the_common_version_is_never_below_that_of_the_state(void **) {
+    fx_open(&fx, NULL);
+    node_up(1, "0.3.0+rules.17");
+    assert_true(nl_state_is_supported(fx.state));
+    expect_common(NL_STATE_RULES, 0);
     fx_close(&fx);
 }
 
@@ -116,33 +143,26 @@ static void test_commands_of_later_rules_stop_the_node(void **unused) {
     fx_close(&fx);
 }
 
-// What was proposed by the common rules is no snapshot that an earlier version can't read.
-static void test_snapshots_that_an_earlier_version_reads(void **unused) {
+// The snapshot's format does not raise the feature version of the state in it.
+static void test_a_snapshot_keeps_the_feature_version(void **unused) {
     (void)unused;
-    size_t len;
-    fx_open(&fx, NULL);
-    fx.rules = NL_STATE_RULES_UNSAID;
-    fx_agent(&fx, "a");
-    uint8_t *data = fx_snapshot(fx.state, &len);
-    assert_int_equal(data[NL_FRAME_HEAD + 1], NL_SNAPSHOT_VERSION_NO_EVENTS);
-    assert_int_equal(nl_state_restore(fx.state, data, len), NL_OK);
-    free(data);
-    fx.rules = NL_STATE_RULES_SAFE - 1;
-    fx_agent(&fx, "b");
-    data = fx_snapshot(fx.state, &len);
-    assert_int_equal(data[NL_FRAME_HEAD + 1], NL_SNAPSHOT_VERSION_WHOLE_SPECS);
-    free(data);
-    // Once no older node can follow the log, none has to read a snapshot either.
-    fx.rules = NL_STATE_RULES_SAFE;
-    fx_noop(&fx);
-    fx.rules = NL_STATE_RULES_SAFE - 1;
-    fx_noop(&fx);
-    data = fx_snapshot(fx.state, &len);
-    assert_int_equal(data[NL_FRAME_HEAD + 1], NL_SNAPSHOT_VERSION_NO_PLANS);
-    assert_int_equal(nl_state_restore(fx.state, data, len), NL_OK);
-    assert_true(nl_state_is_safe(fx.state));
-    free(data);
-    fx_close(&fx);
+    for (uint32_t rules = NL_STATE_RULES_UNSAID; rules <= NL_STATE_RULES; rules++) {
+        uint8_t before[NL_STATE_HASH_LEN], after[NL_STATE_HASH_LEN];
+        size_t len;
+        fx_open(&fx, NULL);
+        fx.rules = rules;
+        fx_agent(&fx, "a");
+        nl_state_hash(fx.state, before);
+        uint8_t *data = fx_snapshot(fx.state, &len);
+        assert_int_equal(data[NL_FRAME_HEAD + 1], NL_SNAPSHOT_VERSION);
+        assert_int_equal(nl_state_restore(fx.state, data, len), NL_OK);
+        nl_state_hash(fx.state, after);
+        assert_memory_equal(before, after, sizeof before);
+        assert_int_equal(nl_state_is_safe(fx.state), rules >= NL_STATE_RULES_SAFE);
+        assert_int_equal(nl_state_is_supported(fx.state), rules >= 19);
+        free(data);
+        fx_close(&fx);
+    }
 }
 
 // Rules 5 keep the id of the request that submitted a task; earlier nodes leave it out, so those
@@ -174,8 +194,10 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_what_a_version_says),
         cmocka_unit_test(test_the_oldest_node_decides),
+        cmocka_unit_test(test_a_node_that_was_never_up_counts_as_the_given_version),
+        cmocka_unit_test(test_the_common_version_is_never_below_that_of_the_state),
         cmocka_unit_test(test_commands_of_later_rules_stop_the_node),
-        cmocka_unit_test(test_snapshots_that_an_earlier_version_reads),
+        cmocka_unit_test(test_a_snapshot_keeps_the_feature_version),
         cmocka_unit_test(test_request_ids_came_with_rules_5),
     };
     return cmocka_run_group_tests_name("rules", tests, NULL, NULL);

@@ -350,27 +350,16 @@ static void test_nobody_to_run_on_is_said(void **state) {
     fx_close(&fx);
 }
 
-static uint8_t snapshot_version(const struct fx *fx) {
-    size_t len;
-    uint8_t *data = fx_snapshot(fx->state, &len);
-    uint8_t version = data[NL_FRAME_HEAD + 1];
-    free(data);
-    return version;
-}
-
-// Older nodes do not support one-time schedules, so they must not load one from a snapshot.
-static void test_one_time_needs_nodes_that_know_it(void **state) {
+static void test_one_time_needs_its_feature_version(void **state) {
     (void)state;
     struct fx fx;
     fx_open(&fx, NULL);
     fx.rules = NL_STATE_RULES_SAFE - 1;
     fx_expect(set(&fx, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_OK);
-    assert_int_equal(snapshot_version(&fx), NL_SNAPSHOT_VERSION_NO_HOSTS);
     fx.rules = NL_STATE_RULES_HOSTS - 1;
     fx_expect(set_at(&fx, FIRST, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_INVALID);
     fx.rules = NL_STATE_RULES_SAFE - 1;
     fx_expect(set_at(&fx, FIRST, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_OK);
-    assert_int_equal(snapshot_version(&fx), NL_SNAPSHOT_VERSION_NO_RULES);
     fx_close(&fx);
 }
 
@@ -533,7 +522,7 @@ int main(void) {
         cmocka_unit_test(test_a_new_schedule_waits_for_the_runs_of_a_removed_one),
         cmocka_unit_test(test_paused_it_fires_not),
         cmocka_unit_test(test_nobody_to_run_on_is_said),
-        cmocka_unit_test(test_one_time_needs_nodes_that_know_it),
+        cmocka_unit_test(test_one_time_needs_its_feature_version),
         cmocka_unit_test(test_one_with_any_fault_is_refused),
         cmocka_unit_test(test_listed_by_their_next_time),
         cmocka_unit_test(test_set_again_it_keeps_its_past),

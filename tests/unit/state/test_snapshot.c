@@ -278,7 +278,7 @@ static void test_a_snapshot_of_a_later_version_is_refused(void **unused) {
     fx_agent(&fx, "a");
     uint8_t *data = fx_snapshot(fx.state, &len);
     assert_int_equal(data[NL_FRAME_HEAD], 0x08);  // field 1 of the header
-    assert_int_equal(data[NL_FRAME_HEAD + 1], NL_SNAPSHOT_VERSION_WHOLE_SPECS);
+    assert_int_equal(data[NL_FRAME_HEAD + 1], NL_SNAPSHOT_VERSION);
     data[NL_FRAME_HEAD + 1] = NL_SNAPSHOT_VERSION + 1;
     fx_sign(data, len);
     assert_int_equal(nl_state_restore(fx.state, data, len), NL_EVERSION);

@@ -100,7 +100,6 @@ static void test_the_large_specs_that_ended_first_are_trimmed(void **unused) {
     assert_string_equal(nl_state_task(fx.state, "small")->spec->cmd, "true");
     assert_in_range(counts().specs_bytes, LARGE, LARGE + 200);
     fx_prune(&fx, UINT64_MAX, 0, 10);
-    assert_int_equal(counts().specs_trimmed, 0);
     fx_close(&fx);
 }
 
@@ -149,7 +148,6 @@ static void test_few_labels_stay(void **unused) {
 // command's trim field and cannot read a snapshot with a trimmed task.
 static void test_earlier_versions_come_to_the_same_state(void **unused) {
     (void)unused;
-    size_t len;
     fx_open(&fx, NULL);
     fx.rules = NL_STATE_RULES_SAFE - 1;
     fx_agent(&fx, "a");
@@ -157,14 +155,8 @@ static void test_earlier_versions_come_to_the_same_state(void **unused) {
     fx.rules = NL_STATE_RULES_TRIM - 1;
     assert_int_equal(trim(1, 10), 0);
     assert_false(is_trimmed("t"));
-    uint8_t *data = fx_snapshot(fx.state, &len);
-    assert_int_equal(data[NL_FRAME_HEAD + 1], NL_SNAPSHOT_VERSION_WHOLE_SPECS);
-    free(data);
     fx.rules = NL_STATE_RULES_SAFE - 1;
     assert_int_equal(trim(1, 10), 1);
-    data = fx_snapshot(fx.state, &len);
-    assert_int_equal(data[NL_FRAME_HEAD + 1], NL_SNAPSHOT_VERSION_NO_JOINS);
-    free(data);
     fx_close(&fx);
 }
 

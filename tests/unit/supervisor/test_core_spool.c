@@ -82,13 +82,6 @@ static void one_that_never_waits(void **state) {
     EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .offsets = {10, 0});
     EXPECT(m, "drop(t.1 100 0) read(t.1 out 100)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
     EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .stream = 0, .bytes = 100);
-    // With a link process of an older version, the task blocks after all, because that link process
-    // could mistake the dropped range for output.
-    EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .offsets = {100, 0},
-           .old_link = true);
-    EXPECT(m, "pause(t.1 out)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
-    EXPECT(m, "resume(t.1 out)", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1,
-           .offsets = {100, 0});
     // After a failed write, all earlier output is dropped too, so that the spool has no gap.
     EXPECT(m, "drop(t.1 209 0)", .type = SUP_EV_OUTPUT_LOST, .task = t, .stream = 0, .bytes = 9);
     assert_int_equal(sup_core_held_bytes(m->core), 0);
@@ -261,12 +254,11 @@ static void who_may_lose_what(void **state) {
     static const char ALL[] = "drop(t.1 60 40) read(t.1 out 100)",
                       READ[] = "drop(t.1 10 0) read(t.1 out 10)";
     static const struct {
-        bool never_waits, drop_unread, no_reader, old_link;
+        bool never_waits, drop_unread, no_reader;
         const char *want;
     } ROWS[] = {
-        {false, true, false, false, READ}, {false, true, true, false, ALL},
-        {false, false, true, true, READ},  {true, false, false, true, READ},
-        {true, false, true, true, ALL},    {true, false, false, false, ALL},
+        {false, true, false, READ}, {false, true, true, ALL},  {false, false, true, READ},
+        {true, false, true, ALL},   {true, false, false, ALL},
     };
     struct machine *m = *state;
     for (size_t i = 0; i < ROWS_OF(ROWS); i++) {
@@ -277,7 +269,7 @@ static void who_may_lose_what(void **state) {
         writes(m, t, 0, 60);
         writes(m, t, 1, 40);
         EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .offsets = {10, 0},
-               .flag = ROWS[i].no_reader, .old_link = ROWS[i].old_link);
+               .flag = ROWS[i].no_reader);
         readable(m, t, 0, ROWS[i].want);
     }
 }

@@ -183,6 +183,7 @@ static void status(struct nl_rpc_call *call, void *user, ProtobufCMessage *messa
     other.name = play.script.gone;
     other.gone = play.script.gone[0] != '\0';
     reply.quorum = true;
+    reply.rules = 19;
     reply.members = members;
     reply.n_members = 2;
     nl_rpc_call_reply(call, &reply.base);

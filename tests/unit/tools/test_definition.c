@@ -333,12 +333,14 @@ static void test_text_is_written_so_that_it_reads_the_same(void **state) {
         {"it's: #1 ", "'it''s: #1 '\n"},
         {"caf\xc3\xa9", "'caf\xc3\xa9'\n"},
         {"a\n\n\tb\n", "|\n      a\n\n      \tb\n"},
+        {"date +%41 list%: 100%", "'date +%41 list%: 100%'\n"},
+        {"echo \xf0\x9f\x9a\x80\nlist%:\n", "|\n      echo \xf0\x9f\x9a\x80\n      list%:\n"},
         {"a\n---", "|-\n      a\n      ---\n"},
         {"a \n \nb\t\n", "|\n      a \n       \n      b\t\n"},
         {"a\n ", "|-\n      a\n       \n"},
         {" a\nb", "\" a\\nb\"\n"},
         {"a\n\n", "\"a\\n\\n\"\n"},
-        {"\x1b[2J\r\xc2\xa0\xe2\x80\xae\"\\", "\"\\u001b[2J\\u000d\\u00a0\\u202e\\\"\\\\\"\n"},
+        {"\x1b[2J\r\xc2\xa0\xe2\x80\xae\"\\", "\"\\e[2J\\r\\_\\u202E\\\"\\\\\"\n"},
     };
     (void)state;
     for (size_t i = 0; i < COUNT(ROWS); i++) {

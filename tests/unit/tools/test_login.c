@@ -15,9 +15,10 @@
 
 static void urls(void **state) {
     static const char *const INVALID[] = {
-        "",           "ftp://a/",      "https://",        "https://u@a/",  "https://a:0/",
-        "https://a:", "https://a:1x/", "https://a:65536", "https://a/ b",  "https://a/#b",
-        "https://[]", "https://[::1",  "https://a\\@b/",  "https://a/\x7f"};
+        "",           "ftp://a/",        "https://",        "https://u@a/",   "https://a:0/",
+        "https://a:", "https://a:1x/",   "https://a:65536", "https://a/ b",   "https://a/#b",
+        "https://[]", "https://[::1",    "https://a\\@b/",  "https://a/\x7f", "https://%61/",
+        "HTTPS://a/", "https://[::1]a/", "https://a[::1]/", "https://:1/",    "https://[::1%25a]/"};
     static const char *const REMOTE[] = {"https://127.0.0.1/cb",   "http://127.0.0.1.example.org/",
                                          "http://localhost.test/", "http://0.0.0.0/cb",
                                          "http://[::]/cb",         "http://127.0.0.1/cb?a=b"};
@@ -34,6 +35,9 @@ static void urls(void **state) {
     assert_string_equal(url.host, "[::1]");
     assert_int_equal(url.port, 8250);
     assert_string_equal(url.path, "/a/b");
+    assert_true(nl_url_parse("https://A.b:443?x=/../%", &url));
+    assert_string_equal(url.host, "A.b");
+    assert_string_equal(url.path, "?x=/../%");
     assert_true(nl_url_is_local_redirect("http://localhost", &url));
     assert_true(url.port == 0 && *url.path == '\0');
 }

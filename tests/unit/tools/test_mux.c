@@ -46,12 +46,12 @@ static bool put(struct rig *r, uint64_t type, uint64_t id, uint64_t value) {
     return nl_mux_receive(r->mux, (const uint8_t *)&frame, sizeof frame);
 }
 
-static void open_rig(struct rig *r, bool takes_returns) {
+static void open_rig(struct rig *r) {
     static const struct nl_mux_events events = {.send = on_send};
     *r = (struct rig){0};
     assert_int_equal(uv_loop_init(&r->loop), 0);
     r->mux = nl_mux_new(&r->loop, NL_MUX_CLIENT, &events, r);
-    assert_true(put(r, READY, takes_returns, CONNECTIONS));
+    assert_true(put(r, READY, 1, CONNECTIONS));
     for (size_t i = 0; i < CONNECTIONS; i++) {
         int fds[2];
         assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds), 0);
@@ -89,7 +89,7 @@ static size_t download(struct rig *r, size_t id) {
 static void returned_credit_goes_to_a_busy_connection(void **state) {
     struct rig r;
     (void)state;
-    open_rig(&r, true);
+    open_rig(&r);
     for (size_t id = 0; id < CONNECTIONS - 1; id++) {
         download(&r, id);
     }
@@ -105,21 +105,10 @@ static void returned_credit_goes_to_a_busy_connection(void **state) {
 static void an_idle_connection_returns_its_credit(void **state) {
     struct rig r;
     (void)state;
-    open_rig(&r, true);
+    open_rig(&r);
     assert_true(put(&r, CREDIT, 3, MIB));
     uv_run(&r.loop, UV_RUN_DEFAULT);  // until on_send stops it
     assert_int_equal(r.returned, MIB);
-    close_rig(&r);
-}
-
-static void an_older_agent_gets_no_return(void **state) {
-    struct rig r;
-    (void)state;
-    open_rig(&r, false);
-    assert_true(put(&r, CREDIT, 3, MIB));
-    uv_run(&r.loop, UV_RUN_NOWAIT);
-    assert_int_equal(uv_backend_timeout(&r.loop), -1);  // no timer
-    assert_int_equal(r.returned, 0);
     close_rig(&r);
 }
 
@@ -127,7 +116,6 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(returned_credit_goes_to_a_busy_connection),
         cmocka_unit_test(an_idle_connection_returns_its_credit),
-        cmocka_unit_test(an_older_agent_gets_no_return),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -47,6 +47,7 @@ static void init_reply(struct cluster *c, size_t i) {
     nodelink__v1__get_status_reply__init(r);
     r->cluster = (char *)"prod";
     r->node_id = i + 1;
+    r->rules = 19;
     r->name = NAMES[i];
     r->version = (char *)"1.2.0";
     r->role = (char *)(i == 1 ? "leader" : "follower");
@@ -416,23 +417,21 @@ static void test_broken_link_through_one_node(void **state) {
 
 static void test_which_silence_breaks_a_link(void **state) {
     static const struct {
-        uint64_t silent_ms, uptime_ms, stall_ms;
+        uint64_t uptime_ms, stall_ms;
         const char *role;
         enum nl_health health;
         size_t tolerated;
     } CASES[] = {
-        {9000, 600000, 0, "voter", NL_DEGRADED, 0},
-        {UINT64_MAX, 600000, 0, "voter", NL_DEGRADED, 0},
-        {4000, 600000, 0, "voter", NL_HEALTHY, 1},     // too short
-        {9000, 1000, 0, "voter", NL_HEALTHY, 1},       // n3 has just started
-        {9000, 600000, 8000, "voter", NL_HEALTHY, 1},  // n3 stood still
-        {9000, 600000, 0, "learner", NL_HEALTHY, 0},   // two voters remain
+        {600000, 0, "voter", NL_DEGRADED, 0},
+        {1000, 0, "voter", NL_HEALTHY, 1},       // n3 has just started
+        {600000, 8000, "voter", NL_HEALTHY, 1},  // n3 stood still
+        {600000, 0, "learner", NL_HEALTHY, 0},   // two voters remain
     };
     (void)state;
     for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
         struct cluster c;
         init_cluster(&c);
-        c.members[0][2].last_seen_ms = CASES[i].silent_ms;  // all that an older node reports
+        report_unheard(&c, 0, 0, &(uint64_t){3});
         c.members[1][2].role = (char *)CASES[i].role;
         c.replies[2].uptime_ms = CASES[i].uptime_ms;
         c.replies[2].loop_lag_us = CASES[i].stall_ms * 1000;
@@ -781,8 +780,8 @@ static void test_upgrade_followers_first(void **state) {
     c.replies[0].version = (char *)"1.10.0";  // later than 1.2.0
     expect_next(&c, "n3");
     c.replies[2].version = (char *)"1.2.0";
-    c.replies[2].rules = 9;  // built from later sources
-    c.replies[0].rules = 9;
+    c.replies[2].rules = 20;  // built from later sources
+    c.replies[0].rules = 20;
     c.replies[0].version = (char *)"1.2.0";
     expect_next(&c, "n2");
 }

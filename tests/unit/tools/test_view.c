@@ -508,7 +508,8 @@ static void test_a_full_agent(void **state) {
                 "'disconnected_ms':2000,'disconnect_reason':'','paused':'','ephemeral_ms':0,'"
                 "hostname':'','address':"
                 "'','shared_by':[],'copies':[],'previous_machine':null,"
-                "'version':'','supervisor_version':'','restart_pending':false,'config_error':'',"
+                "'version':'','outdated':false,'supervisor_version':'','restart_pending':false,"
+                "'config_error':'',"
                 "'facts':null,'disk_low':false,'disk_error':'',"
                 "'labels':{'os':'linux','zone':'a'},"
                 "'label_sources':{'os':'agent','zone':'agent'},'capacity':0,'tasks_running':1,"
@@ -558,7 +559,8 @@ static void test_a_fleet(void **state) {
     f.notifications_pending = 15;
     f.notifications_failed = 16;
     expect_json(nl_json_fleet(&f),
-                "{'agents':{'total':1,'connected':2,'disconnected':3,'unreachable':4,'lost':5},"
+                "{'agents':{'total':1,'connected':2,'disconnected':3,'unreachable':4,'lost':5,"
+                "'outdated':0},"
                 "'tasks':{'total':6,'pending':7,'dispatched':8,'running':9,'unknown':10,"
                 "'terminal':11},'history':{'tasks_ms':13,'output_ms':12,'oldest_ms':null},"
                 "'notifications':{'targets_failing':14,'pending':15,'failed':16}}");

@@ -38,7 +38,7 @@ NUMBERS = {
     "| Agents in a run": "NL_STATE_RUN_AGENTS_MAX",
     "| Agents of a schedule with secrets": "NL_RUN_SEALED_AGENTS_MAX",
     "| Concurrent agents in `nodelink run": ("nodelink run --parallel", "NL_RUN_PARALLEL_LIMIT"),
-    "| Batch sizes in a run": ("NL_RUN_BATCHES_MAX", "NL_STATE_RUN_BATCHES_MAX"),
+    "| Batch sizes in a run": "NL_STATE_RUN_BATCHES_MAX",
     "| Run ID": "NL_STATE_RUN_ID_MAX",
     "| Name of a lock": "NL_STATE_ACCESS_NAME_MAX",
     "| Hosts in a batch with": "NL_PLAN_HOOK_HOSTS_MAX",
