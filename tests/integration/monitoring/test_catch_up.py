@@ -8,13 +8,17 @@ import time
 import pytest
 
 import partition
-from harness import Cluster, Evidence, alive, new_id, stubs, wait_for
+from backups import backup
+from harness import SLOW, Cluster, Evidence, alive, new_id, stubs, wait_for
+from node_control import page
 
 BYTES_PER_SECOND = 1_250_000  # 10 Mbit/s
+SILENCE = 'nodelink_peer_silence_seconds{peer="n3"}'
 
 
 @pytest.mark.parametrize("threshold", [8192, 32], ids=["log", "snapshot"])
-def test_follower_on_a_slow_link(threshold: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_follower_on_a_slow_link(threshold: int, monkeypatch: pytest.MonkeyPatch,
+                                 tmp_path: pathlib.Path) -> None:
     sent = 0
     pump = partition.Relay._pump
 
@@ -38,13 +42,19 @@ def test_follower_on_a_slow_link(threshold: int, monkeypatch: pytest.MonkeyPatch
         agents=0, sets=[f"snapshot-threshold={threshold}", f"snapshot-trailing={threshold // 2}"])
     try:
         cluster.kill("n3")
-        control, _ = cluster.stub(partition.leader_among(cluster, ["n1", "n2"]))
+        leader = partition.leader_among(cluster, ["n1", "n2"])
+        control, _ = cluster.stub(leader)
+        # Within an election timeout, the leader would still queue an early snapshot for n3.
+        wait_for("the leader misses n3", lambda: page(cluster, leader)[SILENCE] > 0.4 * SLOW)
         assert cluster.nl("agent", "token", "create", "absent").returncode == 0
         for _ in range(120):
             spec = stubs()["command"].TaskSpec(
                 agent_id="absent", cmd="true", wait_for_agent_ms=10**9)
             spec.env.append("X=" + os.urandom(32000).hex())
             control.SubmitTask(stubs()["control"].SubmitTaskRequest(task_id=new_id(), spec=spec))
+        if threshold < 120:
+            # This waits for a new snapshot. One still in progress would be sent after the last one.
+            backup(cluster, tmp_path / "backup", leader)
         sent = 0
         cluster.start("n3")
         cluster.wait_healthy(60)
