@@ -3,7 +3,7 @@
 import pathlib
 import subprocess
 
-from harness import BIN, wait_for
+from harness import BIN, copy_live, wait_for
 
 # Short backoff settings, so that a refused agent tries again often enough for a test.
 QUICK_AGENTS = ("backoff-start=100ms", "backoff-cap=300ms")
@@ -16,7 +16,7 @@ class Clone:
         self.state_dir, self.link = None, None
 
     def __enter__(self):
-        subprocess.run(["cp", "-a", self.agent["dir"], self.dir], check=True)
+        copy_live(pathlib.Path(self.agent["dir"]), self.dir)
         (self.dir / "supervisor.pid").unlink()  # that pid would not exist on another machine
         return self
 

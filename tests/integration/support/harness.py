@@ -124,6 +124,16 @@ def contents_below(directory):
     return wait_for(f"reading the files in {directory}", read)[0]
 
 
+def copy_live(source: pathlib.Path, target: pathlib.Path) -> None:
+    """Copies a running program's directory. Starts again if a file is renamed or deleted
+    meanwhile."""
+    def copied() -> bool:
+        shutil.rmtree(target, ignore_errors=True)
+        return subprocess.run(["cp", "-a", source, target]).returncode == 0
+
+    wait_for(f"a copy of {source}", copied)
+
+
 def integration_file(name: str) -> pathlib.Path:
     """The path of a test file such as test_copy.py. Names are unique across the folders."""
     [path] = HERE.parent.glob(f"*/{name}")

@@ -10,7 +10,7 @@ import subprocess
 import tempfile
 import uuid
 
-from harness import BIN, SLOW, alive, wait_for
+from harness import BIN, SLOW, alive, copy_live, wait_for
 from node_hosts import Nodes
 
 ACTIONS = ("join", "leave", "start")
@@ -81,9 +81,8 @@ class Machine:
     def copy(self, name):
         made = self.site.machine(name)
         parts = [part for part in (self.root / "etc", self.state) if part.exists()]
-        ignore = shutil.ignore_patterns("*.sock", "*.nodelink-new")
         for part in parts:
-            shutil.copytree(part, made.root / part.name, ignore=ignore)
+            copy_live(part, made.root / part.name)
         return made
 
     def assert_is(self, agent):

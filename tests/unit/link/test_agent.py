@@ -13,7 +13,7 @@ import grpc
 import pytest
 
 import link_fixtures
-from harness import alive, processes_with, wait_for
+from harness import alive, contents_below, processes_with, wait_for
 from peer import AGENT, Agent, BehindStrictProxy, Epochs, Node, RejectsEveryAgent, Stock, pb
 
 cleanup = link_fixtures.cleanup
@@ -511,7 +511,7 @@ def test_token_is_read_again(tmp_path, cleanup):
     proven = agent.state / "proven-connection"
     assert proven.stat().st_mode & 0o777 == 0o600 and b"wrong-token" not in proven.read_bytes()
     everything = agent.log().encode() + b"".join(
-        p.read_bytes() for p in agent.state.rglob("*") if p.is_file() and p != proven)
+        content for path, content in contents_below(agent.state).items() if path != proven)
     for pid in (agent.process.pid, agent.supervisor_pid()):
         with open(f"/proc/{pid}/cmdline", "rb") as file:
             everything += file.read()
