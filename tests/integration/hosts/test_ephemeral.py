@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from ephemeral_hosts import Host, token, wait_state
-from harness import BIN, ROOT, SLOW, Cluster, new_id, wait_for
+from harness import BIN, ROOT, SLOW, Cluster, wait_for
 from http_client import Api
 from notifications import do
 from reboots import boot, power_off
@@ -49,7 +49,7 @@ def start(c: Cluster, tmp_path: pathlib.Path) -> Iterator[Start]:
     hosts, names = [], set()
 
     def start_host(join_token: str, name: str) -> Host:
-        hosts.append(Host(c, tmp_path / new_id("h")))
+        hosts.append(Host(c, tmp_path / str(len(hosts))))  # short, for the socket's path
         names.add(name)
         hosts[-1].start(join_token, name)
         return hosts[-1]

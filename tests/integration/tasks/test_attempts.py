@@ -41,10 +41,11 @@ def back(cluster, agent):
 
 
 def wait_agent(cluster, agent, state):
+    """The grace period starts again after each election, and after each stall of the leader."""
     wait_for(
         f"{agent} {state}",
         lambda: cluster.json("agent", "show", agent)["state"] == state,
-        30,
+        100,
     )
 
 
