@@ -160,15 +160,15 @@ set(NL_LONG_TESTS
 # These come after all other tests that take several slots. ctest gives a free slot to the first
 # test that fits, so those would otherwise wait until the end.
 set(NL_LONG_CLUSTER_TESTS
-    integration_docker integration_cut_off integration_attempts integration_definition_flags
-    integration_certificates integration_guards integration_standby integration_full_host
-    integration_http_events integration_sick_host integration_reads integration_ephemeral
-    integration_host_histories integration_ssh_endings integration_nodes link_agent
-    integration_docker_faults integration_failover integration_behind_proxy integration_alerts
-    integration_drill integration_tls integration_access released_differential integration_plans
-    integration_output_whole integration_apply_atomic integration_ssh integration_output_kept
-    integration_start integration_reused_ids integration_revert released stop_node
-    integration_notify_failover integration_uploads_kept integration_sessions_away
+    integration_retired_ca integration_docker integration_cut_off integration_attempts
+    integration_definition_flags integration_certificates integration_guards integration_standby
+    integration_full_host integration_http_events integration_sick_host integration_reads
+    integration_ephemeral integration_host_histories integration_ssh_endings integration_nodes
+    link_agent integration_docker_faults integration_failover integration_behind_proxy
+    integration_alerts integration_drill integration_tls integration_access released_differential
+    integration_plans integration_output_whole integration_apply_atomic integration_ssh
+    integration_output_kept integration_start integration_reused_ids integration_revert released
+    stop_node integration_notify_failover integration_uploads_kept integration_sessions_away
     integration_recover integration_tiers integration_otlp integration_pipelines)
 
 # scripts/test has four to six slots for each core. A test that starts a cluster mostly waits and
