@@ -201,29 +201,32 @@ bool nl_mistake_is_named_in(const char *message) {
     return false;
 }
 
-bool nl_mistakes_refusal(const struct nl_mistakes *found, bool strict,
-                         char message[NL_MISTAKE_LINE_SIZE]) {
-    const struct nl_mistake *worst = NULL;
+const struct nl_mistake *nl_mistakes_refused(const struct nl_mistakes *found, bool strict) {
+    const struct nl_mistake *worst = nullptr;
     for (size_t i = 0; i < found->count; i++) {
         const struct nl_mistake *m = &found->items[i];
-        if (!m->stored && (worst == NULL || m->level > worst->level)) {
+        bool is_refused = m->level == NL_MISTAKE_HARMFUL || strict;
+        if (!m->stored && is_refused && (worst == nullptr || m->level > worst->level)) {
             worst = m;
         }
     }
-    if (worst == NULL || (worst->level != NL_MISTAKE_CERTAIN && !strict)) {
+    return worst;
+}
+
+bool nl_mistakes_refusal(const struct nl_mistakes *found, bool strict,
+                         char message[NL_MISTAKE_LINE_SIZE]) {
+    const struct nl_mistake *worst = nl_mistakes_refused(found, strict);
+    if (worst == nullptr) {
         return false;
     }
     nl_mistake_format(worst, message);
     size_t len = strlen(message);
-    if (worst->level == NL_MISTAKE_CERTAIN) {
-        snprintf(message + len, NL_MISTAKE_LINE_SIZE - len, ". Nothing was done");
-    } else if (strstr(worst->fix, "--no-warn") != NULL) {
+    snprintf(message + len, NL_MISTAKE_LINE_SIZE - len, ". Nothing was done%s",
+             worst->level == NL_MISTAKE_MINOR ? ", because strict mode is on" : "");
+    len = strlen(message);
+    if (strstr(worst->fix, "--no-warn") == nullptr) {
         snprintf(message + len, NL_MISTAKE_LINE_SIZE - len,
-                 ". Nothing was done, because strict mode is on");
-    } else {
-        snprintf(message + len, NL_MISTAKE_LINE_SIZE - len,
-                 ". Nothing was done, because strict mode is on. If this is intended, add "
-                 "--no-warn %s (in YAML and JSON, the list no_warn)",
+                 ". If this is intended, add --no-warn %s (in YAML and JSON, the list no_warn)",
                  RULE_NAMES[worst->rule]);
     }
     return true;

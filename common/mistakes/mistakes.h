@@ -76,9 +76,8 @@ static_assert(NL_RULE_COUNT < 64, "a set of rules has a bit for each");
      NL_RULE_BIT(NL_RULE_REPEATED_FLAG) | NL_RULE_BIT(NL_RULE_TASK_LABEL))
 
 enum nl_mistake_level {
-    NL_MISTAKE_MINOR,    // a warning
-    NL_MISTAKE_HARMFUL,  // a warning, and a person at a terminal is asked first
-    NL_MISTAKE_CERTAIN,  // nobody can have meant it, so it is refused
+    NL_MISTAKE_MINOR,    // harmless, or only a guess: a warning, which strict mode refuses
+    NL_MISTAKE_HARMFUL,  // refused, unless the caller turns the rule off
 };
 
 enum { NL_MISTAKES_MAX = 8, NL_MISTAKE_TEXT_SIZE = 320, NL_MISTAKE_LINE_SIZE = 960 };
@@ -125,6 +124,8 @@ void nl_mistake_format(const struct nl_mistake *mistake, char line[NL_MISTAKE_LI
 // Returns whether the message ends with a rule, as those of nl_mistake_format do. Only such a
 // message is called a warning. Any other is a note.
 bool nl_mistake_is_named_in(const char *message);
+// Returns the most serious mistake that refuses the request, or NULL.
+const struct nl_mistake *nl_mistakes_refused(const struct nl_mistakes *found, bool strict);
 // Returns whether the request must be refused. If so, writes the error message.
 bool nl_mistakes_refusal(const struct nl_mistakes *found, bool strict,
                          char message[NL_MISTAKE_LINE_SIZE]);

@@ -123,7 +123,7 @@ static void check_canary(const Spec *command, const Plan *rules, const Plan *oth
         nl_command_only_copies(command)) {
         return;
     }
-    nl_mistakes_add(found, NL_RULE_UNCHECKED_CANARY, NL_MISTAKE_HARMFUL, "stop_after",
+    nl_mistakes_add(found, NL_RULE_UNCHECKED_CANARY, NL_MISTAKE_MINOR, "stop_after",
                     "the rollout starts with a small batch, but continues on all other hosts even "
                     "if that batch fails",
                     "add --stop-after 1 (stop_after in YAML and HTTP), or --stop-after 100% to "
@@ -207,17 +207,17 @@ void nl_mistakes_of_planned_run(const Plan *plan, struct nl_mistakes *found) {
     bool one_batch =
         nl_plan_has_batches(plan) && nl_run_expected_batch_end(plan, 0, 0) >= plan->n_agents;
     if (one_batch && asked->check != NULL) {
-        nl_mistakes_add(found, NL_RULE_SINGLE_BATCH, NL_MISTAKE_HARMFUL, "batches",
+        nl_mistakes_add(found, NL_RULE_SINGLE_BATCH, NL_MISTAKE_MINOR, "batches",
                         "all hosts are in the first batch, so the check between batches never runs",
                         "use smaller batches, or check each host with --verify (verify in HTTP)");
     } else if (one_batch && asked->ask) {
-        nl_mistakes_add(found, NL_RULE_SINGLE_BATCH, NL_MISTAKE_HARMFUL, "batches",
+        nl_mistakes_add(found, NL_RULE_SINGLE_BATCH, NL_MISTAKE_MINOR, "batches",
                         "all hosts are in the first batch, so the run never waits for approval",
                         "use smaller batches, such as --batch 1 (batches in HTTP)");
     } else if (asked->failures_max != 0 &&
                nl_run_agents_in(plan->failures_max, plan->n_agents) < plan->n_agents &&
                starts_all_at_once(plan)) {
-        nl_mistakes_add(found, NL_RULE_SINGLE_BATCH, NL_MISTAKE_HARMFUL, "stop_after",
+        nl_mistakes_add(found, NL_RULE_SINGLE_BATCH, NL_MISTAKE_MINOR, "stop_after",
                         "all hosts start at the same time, so the stop rule cannot spare any",
                         "add --batch 1 or --parallel 1 (batches or parallel in HTTP)");
     }

@@ -120,15 +120,15 @@ static uint64_t get_refusing_rules(const struct nl_state *state, const ProtobufC
     return nl_state_run(state, create->plan->retry_of) != NULL ? of_retry : UINT64_MAX;
 }
 
-bool nl_control_passes_strict(struct nl_control_op *op) {
+bool nl_control_has_no_mistake(struct nl_control_op *op) {
     struct nl_server *server = op->control->server;
-    if (!nl_control_is_strict(server, op->request) || server->cluster == NULL) {
+    if (server->cluster == NULL) {
         return true;
     }
     struct nl_mistakes found = {.silenced = ~get_refusing_rules(nl_control_state(op), op->request)};
     char text[NL_MISTAKE_LINE_SIZE];
     nl_control_find_mistakes(op, &found);
-    if (!nl_mistakes_refusal(&found, true, text)) {
+    if (!nl_mistakes_refusal(&found, nl_control_is_strict(server, op->request), text)) {
         return true;
     }
     nl_figures_reject(&server->figures, NL_REJECT_INVALID);

@@ -9,9 +9,9 @@
 void nl_control_find_mistakes(const struct nl_control_op *op, struct nl_mistakes *found);
 // Whether the CreateRunRequest has mistakes that its field `confirm` names. `found` starts zeroed.
 bool nl_control_needs_confirmation(const struct nl_control_op *op, struct nl_mistakes *found);
-// In strict mode, refuses such a request if it has a mistake. Returns false after ending the
-// operation.
-bool nl_control_passes_strict(struct nl_control_op *op);
+// Refuses such a request if it has a harmful mistake, or any in strict mode. Returns false after
+// ending the operation.
+bool nl_control_has_no_mistake(struct nl_control_op *op);
 
 // Returns a bit for each rule in the request's `no_warn` field, if it has one.
 uint64_t nl_control_silenced_rules(const ProtobufCMessage *request);

@@ -313,7 +313,7 @@ static void start_run_creation(struct nl_server *server, struct nl_rpc_call *cal
     const char *missing = nl_run_unknown_hook_host(nl_cluster_state(server->cluster), plan);
     bool known =
         missing == NULL || nl_state_run(nl_cluster_state(server->cluster), request->run_id) != NULL;
-    if (!authorize_plan(op, plan) || !is_confirmed(op) || !nl_control_passes_strict(op) ||
+    if (!authorize_plan(op, plan) || !is_confirmed(op) || !nl_control_has_no_mistake(op) ||
         !is_key_unused(op) ||
         !nl_run_is_as_previewed(op, request->run_id, plan, request->if_plan)) {
         return;

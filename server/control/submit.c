@@ -528,7 +528,7 @@ void nl_submit_propose(struct nl_control_op *op, const struct nl_who *who) {
     Nodelink__V1__Command command = nl_control_command(&m.base);
     op->write_lost = on_lost;
     nl_control_op_name(op, "task %s on agent %s", request->task_id, request->spec->agent_id);
-    if (is_allowed(op, who, &spec) && nl_control_passes_strict(op) && has_room(op) &&
+    if (is_allowed(op, who, &spec) && nl_control_has_no_mistake(op) && has_room(op) &&
         nl_submit_takes_secrets(op, request->spec)) {
         nl_control_write_stamped(op, &command);
     }

@@ -38,7 +38,7 @@ static void check(const Nodelink__V1__TaskSpec *spec) {
         nl_mistakes_of_command(spec, &(struct nl_command_context){.field = "", .job = &job},
                                &found);
         for (size_t i = 0; i < found.count; i++) {
-            require(found.items[i].level != NL_MISTAKE_CERTAIN);
+            require(found.items[i].level <= NL_MISTAKE_HARMFUL);
             require_printable(found.items[i].text);
             require_printable(found.items[i].fix);
         }

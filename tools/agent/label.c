@@ -53,7 +53,7 @@ static int warn_of_lists(const struct nl_cli *cli, const struct nl_operands *ope
         char text[NL_MISTAKE_TEXT_SIZE];
         if (value != NULL && strchr(value + strcspn(value, ",; "), '=') != NULL) {
             nl_text_format(text, sizeof text, "'%.200s' is one label", operands->items[i]);
-            rc = nl_warnings_report_one(cli, NL_RULE_LABEL_LIST, text,
+            rc = nl_warnings_report_one(cli, NL_RULE_LABEL_LIST, NL_MISTAKE_MINOR, text,
                                         "to set several labels, give each as its own argument");
         }
     }

@@ -39,14 +39,10 @@ static void check_skipped_file(const struct nl_plan *plan, const char *path, con
     int rv = readable ? nl_files_read(&content, path) : NL_EINVAL;
     const struct nl_step *removal = find_removal(plan, &content);
     if (removal != NULL) {
-        // Renaming a file is a way to retire it, but JSON is valid input.
-        const char *dot = strrchr(path, '.');
-        bool is_json = dot != NULL && strcasecmp(dot, ".json") == 0;
         nl_text_format(text, sizeof text,
                        "--prune removes %s %.64s, but the skipped file %s defines it",
                        NL_KIND_INFO[removal->kind].name, removal->name, path);
-        nl_mistakes_add(found, NL_RULE_SKIPPED_FILE,
-                        is_json ? NL_MISTAKE_CERTAIN : NL_MISTAKE_HARMFUL, "", text,
+        nl_mistakes_add(found, NL_RULE_SKIPPED_FILE, NL_MISTAKE_HARMFUL, "", text,
                         "name the file with -f to keep its objects, or move it away");
     } else if (is_named_like_definitions(path) && (rv != NL_OK || content.n == 0) &&
                strcasestr(path, ".json") == NULL) {

@@ -24,7 +24,7 @@ int nl_env_file_read(const struct nl_cli *cli, const char *path, struct nl_envfi
         char empty[NL_MISTAKE_TEXT_SIZE];
         nl_text_format(empty, sizeof empty, "--env-file %s is empty", path);
         free(text);
-        return nl_warnings_report_one(cli, NL_RULE_EMPTY_VALUE, empty,
+        return nl_warnings_report_one(cli, NL_RULE_EMPTY_VALUE, NL_MISTAKE_MINOR, empty,
                                       "check the program that writes it, or leave the flag out");
     }
     rv = nl_envfile_parse(text, env, &error);

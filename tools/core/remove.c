@@ -41,7 +41,7 @@ static int warn_of_dependents(const struct nl_cli *cli, const struct nl_removal 
         if (is_of_dependent(r, found->problems[i])) {
             nl_text_format(text, sizeof text, "%s %s: %.*s", r->kind, r->name,
                            (int)(fix != NULL ? (size_t)(fix - problem) : strlen(problem)), problem);
-            rc = nl_warnings_report_one(cli, NL_RULE_BROKEN_DEPENDENT, text,
+            rc = nl_warnings_report_one(cli, NL_RULE_BROKEN_DEPENDENT, NL_MISTAKE_MINOR, text,
                                         "change or remove that object too");
         }
     }

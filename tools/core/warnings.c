@@ -75,7 +75,7 @@ static bool person_agrees(void) {
     char answer[64] = "";
     int terminal = open("/dev/tty", O_RDONLY | O_CLOEXEC);
     if (terminal < 0) {
-        return true;
+        return false;
     }
     fputs("Continue anyway? [y/N] ", stderr);
     ssize_t n = read(terminal, answer, sizeof answer - 1);
@@ -139,62 +139,71 @@ static void add_to_json_output(const struct nl_mistakes *found) {
     json_decref(holder);
 }
 
-static bool needs_consent(const struct nl_mistakes *found) {
-    for (size_t i = 0; i < found->count; i++) {
-        if (!found->items[i].stored && found->items[i].level == NL_MISTAKE_HARMFUL) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static int refuse(const struct nl_cli *cli, const char *text) {
     nl_cli_error(cli, "INVALID_ARGUMENT", NULL, "%s", text);
     return NL_EXIT_USAGE;
 }
 
+// The node checks the request again, so it must learn what the person has accepted.
+static void accept_mistakes(struct nl_cli *cli, const struct nl_mistakes *found) {
+    for (size_t i = 0; i < found->count; i++) {
+        if (found->items[i].level == NL_MISTAKE_HARMFUL && !found->items[i].stored) {
+            cli->no_warn_once |= NL_RULE_BIT(found->items[i].rule);
+        }
+    }
+}
+
+// Asks the node about its setting only if the answer matters.
+static bool is_strict(const struct nl_cli *cli, const struct nl_mistakes *found,
+                      enum nl_warned_action action) {
+    return cli->strict || (action == NL_WARN_OF_WORK && nl_mistakes_refused(found, true) != NULL &&
+                           nl_warnings_node_is_strict(cli));
+}
+
 int nl_warnings_report(struct nl_cli *cli, const struct nl_mistakes *found,
                        enum nl_warned_action action) {
-    // A command may evaluate its selector more than once.
-    struct nl_mistakes unseen = *found;
-    for (unsigned rule = 0; rule < NL_RULE_COUNT; rule++) {
-        if ((cli->warned & NL_RULE_BIT(rule)) != 0) {
-            nl_mistakes_remove(&unseen, (enum nl_mistake_rule)rule);
+    // A command may evaluate its selector more than once. An earlier warning does not excuse a
+    // harmful mistake of the same rule.
+    struct nl_mistakes unseen = {0};
+    for (size_t i = 0; i < found->count; i++) {
+        const struct nl_mistake *m = &found->items[i];
+        bool refuses = action != NL_WARN_OF_READ && m->level == NL_MISTAKE_HARMFUL && !m->stored;
+        if (((refuses ? cli->no_warn_once : cli->warned) & NL_RULE_BIT(m->rule)) == 0) {
+            unseen.items[unseen.count++] = *m;
         }
     }
     char refusal[NL_MISTAKE_LINE_SIZE];
-    bool refused = action != NL_WARN_OF_READ && nl_mistakes_refusal(&unseen, false, refusal);
-    if (!refused && action != NL_WARN_OF_READ && nl_mistakes_refusal(&unseen, true, refusal)) {
-        refused = cli->strict || (action == NL_WARN_OF_WORK && nl_warnings_node_is_strict(cli));
-    }
-    bool asks = !refused && action == NL_WARN_OF_WORK && !cli->dry_run && needs_consent(&unseen) &&
-                was_typed_at_a_prompt();
+    bool strict = is_strict(cli, &unseen, action);
+    bool refused = action != NL_WARN_OF_READ && nl_mistakes_refusal(&unseen, strict, refusal);
+    bool asks =
+        refused && !strict && action == NL_WARN_OF_WORK && !cli->dry_run && was_typed_at_a_prompt();
     if (!nl_output_is_text(cli)) {
         add_to_json_output(&unseen);
     }
+    const struct nl_mistake *in_refusal = refused ? nl_mistakes_refused(&unseen, strict) : NULL;
     for (size_t i = 0; i < unseen.count; i++) {
         const struct nl_mistake *mistake = &unseen.items[i];
         cli->warned |= NL_RULE_BIT(mistake->rule);
-        bool in_refusal = refused && strstr(refusal, mistake->text) != NULL;
-        if (!in_refusal && (nl_output_is_text(cli) || asks)) {
+        if (asks || (mistake != in_refusal && nl_output_is_text(cli))) {
             print_warning(NULL, NULL, mistake);
         }
     }
-    if (refused) {
-        return refuse(cli, refusal);
+    if (!asks) {
+        return refused ? refuse(cli, refusal) : NL_EXIT_OK;
     }
-    if (asks && !person_agrees()) {
+    if (!person_agrees()) {
         return refuse(cli, "nothing was done");
     }
+    accept_mistakes(cli, &unseen);
     return NL_EXIT_OK;
 }
 
-int nl_warnings_report_one(const struct nl_cli *cli, enum nl_mistake_rule rule, const char *text,
-                           const char *fix) {
+int nl_warnings_report_one(const struct nl_cli *cli, enum nl_mistake_rule rule,
+                           enum nl_mistake_level level, const char *text, const char *fix) {
     struct nl_cli reporter = *cli;  // the command can have another mistake of this rule
     struct nl_mistakes found = nl_warnings_begin(cli);
     reporter.warned = 0;
-    nl_mistakes_add(&found, rule, NL_MISTAKE_MINOR, "", text, fix);
+    nl_mistakes_add(&found, rule, level, "", text, fix);
     return nl_warnings_report(&reporter, &found,
                               cli->command->local ? NL_WARN_OF_SAVE : NL_WARN_OF_WORK);
 }
@@ -205,13 +214,14 @@ int nl_warnings_report_of_node(struct nl_cli *cli, Nodelink__V1__Warning *const 
     found.silenced |= ~NL_RULES_OF_NODE;
     for (size_t i = 0; i < n; i++) {
         for (enum nl_mistake_rule rule = 0; rule < NL_RULE_COUNT; rule++) {
+            const Nodelink__V1__Warning *w = warnings[i];
             size_t at = found.count;
-            if (strcmp(warnings[i]->rule, nl_mistake_rule_name(rule)) == 0) {
-                nl_mistakes_add(&found, rule, NL_MISTAKE_HARMFUL, warnings[i]->field,
-                                warnings[i]->text, warnings[i]->fix);
+            if (strcmp(w->rule, nl_mistake_rule_name(rule)) == 0) {
+                nl_mistakes_add(&found, rule, w->harmful ? NL_MISTAKE_HARMFUL : NL_MISTAKE_MINOR,
+                                w->field, w->text, w->fix);
             }
-            if (found.count > at) {
-                found.items[at].stored = !warnings[i]->harmful;  // it is then never refused
+            if (found.count > at) {  // even strict mode lets a retry finish its run
+                found.items[at].stored = !w->harmful && rule == NL_RULE_MIXED_VERSIONS;
             }
         }
     }
@@ -230,6 +240,17 @@ static size_t list_rules(uint64_t rules, char *names[NL_RULE_COUNT]) {
 
 size_t nl_warnings_to_confirm(const struct nl_cli *cli, char *names[NL_RULE_COUNT]) {
     return list_rules(NL_RULES_OF_NODE & ~nl_warnings_begin(cli).silenced & ~cli->warned, names);
+}
+
+void nl_warnings_silence_in(const struct nl_cli *cli, Nodelink__V1__TaskSpec *spec) {
+    static char *names[NL_RULE_COUNT];  // specs are copied by value, and last until the exit
+    struct nl_mistakes rules = nl_warnings_begin(cli);
+    if ((rules.silenced & ~NL_RULES_NOT_STORED) == 0) {
+        return;
+    }
+    nl_mistakes_silence(&rules, spec->no_warn, spec->n_no_warn);
+    spec->n_no_warn = list_rules(rules.silenced & ~NL_RULES_NOT_STORED, names);
+    spec->no_warn = names;
 }
 
 // ---- requests that change definitions ------------------------------------------

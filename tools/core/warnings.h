@@ -13,15 +13,17 @@ struct nl_mistakes nl_warnings_begin(const struct nl_cli *cli);
 enum nl_warned_action {
     NL_WARN_OF_READ,  // only warn
     NL_WARN_OF_SAVE,  // also refuse; the node applies its own `strict` setting
-    NL_WARN_OF_WORK,  // also ask a person at a terminal, except in a dry run
+    NL_WARN_OF_WORK,  // the same, but ask a person at a terminal instead, except in a dry run
 };
 // Prints the mistakes that were not printed before. Returns NL_EXIT_OK if the command may continue,
 // or NL_EXIT_USAGE after printing why not.
 int nl_warnings_report(struct nl_cli *cli, const struct nl_mistakes *found,
                        enum nl_warned_action action);
-// The same for one mistake that only the client can see. Nobody is asked to confirm it.
-int nl_warnings_report_one(const struct nl_cli *cli, enum nl_mistake_rule rule, const char *text,
-                           const char *fix);
+// The same for one mistake that only the client can see.
+int nl_warnings_report_one(const struct nl_cli *cli, enum nl_mistake_rule rule,
+                           enum nl_mistake_level level, const char *text, const char *fix);
+// Adds the rules of --no-warn, and those that a person has accepted, to the spec's `no_warn`.
+void nl_warnings_silence_in(const struct nl_cli *cli, Nodelink__V1__TaskSpec *spec);
 // Prints a message as a warning if it names a rule, and otherwise as a note.
 void nl_warnings_print_message(const char *text);
 // Writes the rules of --no-warn for the `no_warn` field of a request, and returns their number.

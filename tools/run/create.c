@@ -52,6 +52,7 @@ static bool call_once(struct creation *c) {
 static bool call_with_consent(struct creation *c) {
     c->request.confirm = c->confirm;
     for (int round = 0;; round++) {
+        nl_warnings_silence_in(c->many->cli, &c->spec);
         // Each round removes a rule, unless the situation has changed in the meantime.
         c->request.n_confirm =
             round < NL_RULE_COUNT ? nl_warnings_to_confirm(c->many->cli, c->confirm) : 0;
@@ -197,7 +198,6 @@ static int fill_plan(struct creation *c, char **agents) {
         agents[i] = c->many->jobs[i].agent;
     }
     c->spec = of->spec;
-    nl_run_allow_single_batch(c->many->cli, &c->spec);
     plan->spec = &c->spec;
     plan->agents = agents;
     plan->n_agents = c->many->n;

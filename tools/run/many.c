@@ -11,6 +11,7 @@
 #include "common/proto/runs.h"
 #include "common/proto/waits.h"
 #include "tools/core/interrupt.h"
+#include "tools/core/warnings.h"
 #include "tools/core/write.h"
 #include "tools/output/line.h"
 #include "tools/run/many.h"
@@ -560,6 +561,7 @@ static void start_job(struct nl_run_job *job) {
     }
     job->task_id = nl_run_task_id(m->plan->options, job->agent, job->made_id);
     job->spec = m->plan->spec;
+    nl_warnings_silence_in(m->cli, &job->spec);
     job->spec.agent_id = job->agent;
     nodelink__v1__submit_task_request__init(&job->submit);
     job->submit.task_id = (char *)job->task_id;
@@ -636,6 +638,7 @@ static void take_up(struct nl_run_job *job, size_t i) {
         return;
     }
     job->spec = m->plan->spec;
+    nl_warnings_silence_in(m->cli, &job->spec);
     job->cancel_sent = m->cancelled;
     snprintf(job->state, sizeof job->state, "%s", mark == MARK(WAITING) ? "pending" : "submitted");
     job->replay = m->roll->replay;

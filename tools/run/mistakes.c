@@ -88,13 +88,12 @@ static void check_input(const struct nl_cli *cli, const struct nl_run_plan *plan
     if (use != NL_INPUT_REQUIRED && use != NL_INPUT_LIKELY && !suspected) {
         return;
     }
-    enum nl_mistake_level level = NL_MISTAKE_HARMFUL;
+    enum nl_mistake_level level = suspected ? NL_MISTAKE_MINOR : NL_MISTAKE_HARMFUL;
     const char *text = "standard input is redirected, but is not sent to the command";
     if (use == NL_INPUT_REQUIRED) {
         text =
             "standard input is redirected, but is not sent to the command, which would read an "
             "empty input";
-        level = input != INPUT_OF_LOOP ? NL_MISTAKE_CERTAIN : level;
     }
     nl_mistakes_add(found, NL_RULE_IGNORED_INPUT, level, "input", text,
                     can_send ? "add -i to send the input, or -n to send none"
@@ -217,24 +216,6 @@ int nl_run_report_unused_keep(struct nl_cli *cli) {
 
 // ---- the command ---------------------------------------------------------------
 
-static void store_no_warn(const struct nl_cli *cli, Spec *spec) {
-    spec->no_warn = (char **)cli->no_warn.items;
-    spec->n_no_warn = cli->no_warn.count;
-}
-
-void nl_run_allow_single_batch(const struct nl_cli *cli, Spec *spec) {
-    bool is_off = (nl_warnings_begin(cli).silenced & NL_RULE_BIT(NL_RULE_SINGLE_BATCH)) != 0;
-    if (is_off && nl_warnings_node_is_strict(cli)) {
-        store_no_warn(cli, spec);
-    }
-}
-
-// The node evaluates the selector of a job's run again.
-static bool node_must_allow_exclusions(const struct nl_cli *cli, const struct nl_run_plan *plan) {
-    return plan->job != NULL &&
-           (nl_warnings_begin(cli).silenced & NL_RULE_BIT(NL_RULE_UNKNOWN_EXCLUSION)) != 0;
-}
-
 // A flag replaces or removes the setting that the retry would inherit.
 static bool inherits_stop_rule(const struct nl_run_plan *plan) {
     const struct nl_run_options *o = plan->options;
@@ -304,11 +285,6 @@ void nl_run_find_mistakes(const struct nl_cli *cli, struct nl_run_plan *plan,
     check_empty_input(plan, ret);
     check_task_labels(cli, plan, ret);
     plan->input_awaited = examine_standard_input() == INPUT_AWAITED;
-    // The field is part of the task, so it is sent only if the node would otherwise refuse the run.
-    if (cli->no_warn.count > 0 &&
-        (nl_warnings_node_is_strict(cli) || node_must_allow_exclusions(cli, plan))) {
-        store_no_warn(cli, &plan->spec);
-    }
 }
 
 static bool has_bash_as_sh(const struct nl_cli *cli, const char *agent) {
@@ -329,6 +305,6 @@ int nl_run_report_mistakes(struct nl_cli *cli, const char *agent, struct nl_mist
 int nl_run_check_saved_command(struct nl_cli *cli, struct nl_run_plan *plan) {
     struct nl_mistakes found = nl_warnings_begin(cli);
     check_input(cli, plan, &found);
-    store_no_warn(cli, &plan->spec);
+    nl_warnings_silence_in(cli, &plan->spec);
     return nl_warnings_report(cli, &found, NL_WARN_OF_SAVE);
 }

@@ -15,9 +15,6 @@ int nl_run_report_mistakes(struct nl_cli *cli, const char *agent, struct nl_mist
 // Returns an exit code.
 int nl_run_check_saved_command(struct nl_cli *cli, struct nl_run_plan *plan);
 
-// Passes --no-warn single-batch to a strict node for a run that nl_run_find_mistakes has not
-// checked, such as a copy.
-void nl_run_allow_single_batch(const struct nl_cli *cli, Nodelink__V1__TaskSpec *spec);
 // Call this if a run on several hosts has --keep. Returns an exit code.
 int nl_run_report_unused_keep(struct nl_cli *cli);
 // Call this if the input for many hosts has turned out to be empty. Returns an exit code.

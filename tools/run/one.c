@@ -790,6 +790,7 @@ static void on_submitted(void *user, const struct nl_client_error *error,
 
 static int start_submit(struct session *s) {
     s->spec = s->plan->spec;
+    nl_warnings_silence_in(s->cli, &s->spec);
     s->spec.agent_id = (char *)s->agent;
     nodelink__v1__submit_task_request__init(&s->submit);
     s->submit.task_id = (char *)s->task_id;

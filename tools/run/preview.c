@@ -118,6 +118,7 @@ static int fetch_and_print_plan(struct nl_cli *cli, const struct nl_run_plan *of
 int nl_run_preview(struct nl_cli *cli, const struct nl_run_plan *plan,
                    const struct nl_selected *chosen) {
     Nodelink__V1__TaskSpec spec = plan->spec;
+    nl_warnings_silence_in(cli, &spec);
     struct nl_run_batches request;
     int rc = nl_run_check_secret_flags(cli, &plan->options->secrets);
     rc = rc == NL_EXIT_OK ? nl_run_read_batches(cli, plan, &request) : rc;

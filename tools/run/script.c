@@ -125,7 +125,7 @@ static int convert_line_ends(const struct nl_cli *cli, char *text) {
               stderr);
     } else if (ends == NL_LINE_ENDS_DOUBTFUL) {
         return nl_warnings_report_one(
-            cli, NL_RULE_LINE_ENDINGS,
+            cli, NL_RULE_LINE_ENDINGS, NL_MISTAKE_MINOR,
             "some lines of the script have Windows line endings, which add a carriage return to "
             "the last argument",
             "remove them with sed 's/\\r$//', or quote an intended one");
