@@ -1,5 +1,7 @@
 #include "server/control/mistakes.h"
 
+#include <string.h>
+
 #include "common/proto/messages.h"
 #include "common/proto/streams.h"
 #include "server/auth/auth.h"
@@ -86,6 +88,19 @@ bool nl_control_needs_confirmation(const struct nl_control_op *op, struct nl_mis
     }
     nl_control_find_mistakes(op, found);
     return found->count > 0;
+}
+
+void nl_control_forget_replay(Nodelink__V1__TaskSpec *copy) {
+    const char *rule = nl_mistake_rule_name(NL_RULE_OUTDATED_KEY);
+    size_t kept = 0;
+    for (size_t i = 0; i < copy->n_no_warn; i++) {  // swaps, so that the request still owns all
+        char *name = copy->no_warn[i];
+        if (strcmp(name, rule) != 0) {
+            copy->no_warn[i] = copy->no_warn[kept];
+            copy->no_warn[kept++] = name;
+        }
+    }
+    copy->n_no_warn = kept;
 }
 
 uint64_t nl_control_silenced_rules(const ProtobufCMessage *request) {

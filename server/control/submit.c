@@ -519,6 +519,7 @@ void nl_submit_propose(struct nl_control_op *op, const struct nl_who *who) {
     Nodelink__V1__TaskSubmit m = NODELINK__V1__TASK_SUBMIT__INIT;
     const char *id = nl_control_request_id(op->call);
     Nodelink__V1__TaskSpec spec = *request->spec;  // what it points to stays the request's
+    nl_control_forget_replay(&spec);
     m.task_id = request->task_id;
     m.spec = &spec;
     m.request_id = nl_message_text(id);

@@ -443,6 +443,10 @@ static int plan_step(const struct nl_state *state, const Request *request, const
     Plan plan = NODELINK__V1__RUN_PLAN__INIT;
     ask_for_step(outer, r->retry.run != NULL ? r->retry.run->plan : request->existing, number, r);
     keep_defaults(state, &r->made.plan, step);
+    if (request->existing != NULL && step->earlier != NULL) {  // a repeat may accept more mistakes
+        step->asked.no_warn = step->earlier->spec->no_warn;
+        step->asked.n_no_warn = step->earlier->spec->n_no_warn;
+    }
     plan.spec = &step->asked;
     plan.agents = step->hosts;
     plan.n_agents = step->n_hosts;

@@ -47,7 +47,7 @@ def deployer(f, kind):
 
 
 @pytest.mark.parametrize("kind", ["job", "steps", "plain job", "task", "lock", "hooks", "verify"])
-def test_a_rollback_with_an_earlier_key_is_reported(f, kind):
+def test_a_rollback_with_an_earlier_key_is_refused(f, kind):
     deploy = deployer(f, kind)
     deploy("1", "k1")
     deploy("1", "same-version")
@@ -56,11 +56,11 @@ def test_a_rollback_with_an_earlier_key_is_reported(f, kind):
 
     deploy("2", "k2")
     f.took()
-    assert RULE in deploy("1", "k1")
-    assert RULE in deploy("1", "k1"), "a replay deploys nothing"
-    assert '"rule": "outdated-key"' in deploy("1", "k1", "-o", "json")
-    assert RULE in deploy("1", "k1", "--strict", code=2)
-    assert RULE not in deploy("1", "k1", "--strict", "--no-warn", "outdated-key")
+    refused = 125 if kind == "task" else 2
+    assert RULE in deploy("1", "k1", code=refused)
+    assert RULE in deploy("1", "k1", "-o", "json", code=refused)
+    assert RULE not in deploy("1", "k1", "--no-warn", "outdated-key")
+    assert RULE in deploy("1", "k1", code=refused), "a replay deploys nothing"
     assert RULE not in deploy("2", "k2", "--strict")
     assert f.took() == []
 
@@ -75,24 +75,23 @@ def test_an_unrelated_run_is_not_reported(f):
     assert RULE not in deploy("1", "k1", "--strict")
 
 
-def test_http_reports_it_and_refuses_it_in_strict_mode(f):
+def test_http_refuses_it(f):
     lock = new_id()
 
-    def post(version, query=""):
+    def post(version, **spec):
         body = {"id": f"{lock}-v{version}", "selection": "a1", "lock": lock,
-                "spec": {"cmd": f"echo {version}"}}
-        reply = f.api.ask("POST", f"/v1/runs{query}", body)
-        assert reply.status < 300 or query, reply.body
+                "spec": {"cmd": f"echo {version}", **spec}}
+        reply = f.api.ask("POST", "/v1/runs", body)
         f.finished(body["id"])
         return reply
 
     post(1)
-    assert post(1, "?strict=true").status == 200
+    assert post(1).status == 200
     post(2)
-    (warning,) = post(1).json()["warnings"]
-    assert warning["rule"] == "outdated-key" and f"{lock}-v2" in str(warning)
-    refused = post(1, "?strict=true")
+    refused = post(1)
     assert refused.status == 400 and RULE.encode() in refused.body
+    assert f"{lock}-v2".encode() in refused.body
+    assert post(1, no_warn=["outdated-key"]).status == 200
 
 
 @pytest.mark.parametrize("command, flags, warns", [
