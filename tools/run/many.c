@@ -32,27 +32,6 @@ enum {
 #define DETAIL(name) NODELINK__V1__RUN_DETAIL__RUN_DETAIL_##name
 #define MARK(name) NODELINK__V1__RUN_MARK__RUN_##name
 
-// ---- progress --------------------------------------------------------------
-
-void nl_run_many_clear(struct nl_run_many *m) {
-    if (m->shown) {
-        fputs("\r\033[K", stderr);
-        m->shown = false;
-    }
-}
-
-static void on_progress(uv_timer_t *timer) {
-    struct nl_run_many *m = timer->data;
-    char more[200] = "";
-    if (m->plan->progress != NULL) {
-        m->plan->progress(m, more, sizeof more);
-    }
-    fprintf(stderr, "\r\033[K%zu of %zu done, %zu failed, %zu running%s%s", m->done - m->unused,
-            m->n - m->unused, m->failed, m->active, m->cancelled ? ", cancelling" : "", more);
-    fflush(stderr);
-    m->shown = true;
-}
-
 // ---- output ----------------------------------------------------------------
 
 // Without this, a command that never ends would look like a client that hangs.
@@ -638,7 +617,6 @@ static void take_up(struct nl_run_job *job, size_t i) {
         return;
     }
     job->spec = m->plan->spec;
-    nl_warnings_silence_in(m->cli, &job->spec);
     job->cancel_sent = m->cancelled;
     snprintf(job->state, sizeof job->state, "%s", mark == MARK(WAITING) ? "pending" : "submitted");
     job->replay = m->roll->replay;
@@ -797,7 +775,7 @@ static void run_jobs(struct nl_run_many *m) {
     uv_timer_init(loop, &m->progress);
     m->progress.data = m;
     if (m->terminal) {
-        uv_timer_start(&m->progress, on_progress, PROGRESS_MS, PROGRESS_MS);
+        uv_timer_start(&m->progress, nl_run_many_show_progress, PROGRESS_MS, PROGRESS_MS);
     }
     m->leaving = m->cancelled && stops_watching(m);
     m->cancelled = m->cancelled && !m->leaving;

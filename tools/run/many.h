@@ -115,6 +115,8 @@ void nl_run_job_end(struct nl_run_job *job, struct nl_verdict verdict, const cha
 
 // The progress line goes: something is about to be printed.
 void nl_run_many_clear(struct nl_run_many *m);
+// Prints the progress line. The timer's data is the run.
+void nl_run_many_show_progress(uv_timer_t *timer);
 
 // When all is over: a table on stderr, or one object.
 void nl_run_many_table(const struct nl_run_many *m);
