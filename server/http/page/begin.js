@@ -91,10 +91,19 @@ export async function begin(page) {
   });
 }
 
+/** The field with which a user accepts what the node has refused as a likely mistake. */
+export function silencedRules() {
+  const input = h("input", { name: "no-warn", autocomplete: "off", spellcheck: "false" });
+  return {
+    node: optional("Warnings to turn off", input, "The names of rules, such as wide-selector."),
+    spec: () => (input.value.trim() ? { no_warn: batchesOf(input.value) } : {}),
+  };
+}
+
 /** The fields that choose the shell of a command, and that turn off warnings about it. */
 function commandOptions() {
   const shell = h("input", { name: "shell", autocomplete: "off", spellcheck: "false" });
-  const silenced = h("input", { name: "no-warn", autocomplete: "off", spellcheck: "false" });
+  const silenced = silencedRules();
   const login = h(
     "select",
     { name: "login" },
@@ -110,13 +119,13 @@ function commandOptions() {
       { class: "stack" },
       optional("Shell", shell, "For example bash."),
       h("label", {}, "Environment", login),
-      optional("Warnings to turn off", silenced, "The names of rules, such as wide-selector."),
+      silenced.node,
     ),
   );
   const spec = () => ({
     ...(shell.value.trim() && { shell: shell.value.trim() }),
     ...(login.value && { login: true }),
-    ...(silenced.value.trim() && { no_warn: batchesOf(silenced.value) }),
+    ...silenced.spec(),
   });
   return { node, spec };
 }

@@ -1,7 +1,7 @@
 // #/jobs : commands that were saved by a name. #/jobs/NAME : a run of one.
 
 import { Refusal, get } from "./api.js";
-import { runForm } from "./begin.js";
+import { runForm, silencedRules } from "./begin.js";
 import { count, fields, h, hostList, place } from "./dom.js";
 import { followStarts, jobHistory, lastResult } from "./job_history.js";
 import { span, stepBox } from "./plan.js";
@@ -114,6 +114,7 @@ export async function job(page) {
   const values = () => inputs.map(([key, field]) => [key, field.value]);
   const scheduling = place("schedules", "new", { job: name });
   const past = jobHistory(page, name);
+  const silenced = silencedRules();
   return runForm(page, {
     title: `Run ${name}`,
     timeout: "the timeout of the job applies",
@@ -130,7 +131,8 @@ export async function job(page) {
       h("div", {}, saved.about && [saved.about, ": "], h("code", {}, commandOf(saved))),
       inputs.map(([key, field]) => h("label", {}, key, field)),
       safetyRules(saved, all),
+      h("details", {}, h("summary", {}, "Accept a likely mistake"), silenced.node),
     ],
-    spec: () => ({ job: name, parameters: Object.fromEntries(values()) }),
+    spec: () => ({ job: name, parameters: Object.fromEntries(values()), ...silenced.spec() }),
   });
 }

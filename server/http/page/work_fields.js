@@ -73,6 +73,12 @@ export function commandFields(form, at, name, extra) {
     const target = objectAt(body, at);
     for (const key of Object.keys(FORMATS)) delete target[key];
     if (!textOf(text)) return;
+    // A text area turns every carriage return into a line feed.
+    if (first?.includes("\r"))
+      throw new Error(
+        `${name}: it contains carriage returns, which a browser cannot keep. ` +
+          "Undo your change of this field, and make it with nodelink apply.",
+      );
     if (format.value === "cmd") target.cmd = text.value;
     else if (format.value === "argv") target.argv = valueOf(text, words.type);
     else setScript(target, { script: text.value, args: valueOf(args, rest.type) ?? [] });
