@@ -26,9 +26,9 @@ contributes only the client's answers. The checker is a pure function of the obs
     readied HOST...                 the hook --after has succeeded
     ... Server web/HOST ...         HAProxy has changed the state of a server
 
-The actions `release`, `rollback` and `strict` (with --strict) start the job `release`. The actions
-`retry` and `overwrite` (with --overwrite-newer) retry the latest release of VERSION. The actions
-`configure` and `restart` start the second job and the schedule, and ignore VERSION.
+The actions `release`, `rollback` and `risky` (on the last host) start the job `release`. The
+actions `retry` and `overwrite` (with --overwrite-newer) retry the latest release of VERSION. The
+actions `configure` and `restart` start the second job and the schedule, and ignore VERSION.
 """
 
 import collections
@@ -230,7 +230,7 @@ class Checker:
     def on_refused(self, reason: str, code: str) -> None:
         run, self.run = self.run, Run("", set())
         contested = run.hosts & run.release.contested if run.release else set()
-        if reason == "last-host" and run.action == "strict" and len(self.serving()) <= 1:
+        if reason == "last-host" and run.action == "risky" and len(self.serving()) <= 1:
             self.counts["refusal to drain the last host"] += 1
         elif reason == "overwrite-newer" and run.action == "retry" and contested:
             self.counts["refusal of an old retry"] += 1

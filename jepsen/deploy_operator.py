@@ -148,7 +148,7 @@ class Operator:
             return ["run", "follow", fired.stdout.strip()]
         if step.action == "configure":
             return ["job", "run", "configure", *selector]
-        flags = {"strict": ["--strict"], "overwrite": ["--overwrite-newer"]}.get(step.action, [])
+        flags = ["--overwrite-newer"] if step.action == "overwrite" else []
         if step.action in RETRIES:
             return ["run", "--retry-failed", self.last_runs[version], *flags]
         return ["job", "run", "release", *selector, f"version={version}", *flags]

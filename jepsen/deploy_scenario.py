@@ -111,7 +111,7 @@ class Workload:
         repairs_first = step.action in ("release", "rollback") and not (step.on or step.paused)
         state = self.state()
         all_out = state.out.issuperset(step.on or WEB)
-        return repairs_first or all_out or step.action == "strict" or len(state.serving()) > 1
+        return repairs_first or all_out or step.action == "risky" or len(state.serving()) > 1
 
     def random_step(self) -> None:
         rng = self.rng
@@ -152,7 +152,7 @@ class Workload:
         yield Step("release", "fail", "deploy", pair, on=pair)
         yield Step("configure", "fail", "configure", [third], on=[third])
         if self.state().serving() == {last}:
-            yield Step("strict", on=[last])
+            yield Step("risky", on=[last])
         yield Step("release", on=[third])
         yield Step("restart", "cure", "restart", pair, on=[pair[0], last])
         yield Step("rollback")

@@ -145,9 +145,8 @@ const struct nl_config_key nl_settings_keys[] = {
           "Record the whole command line of `nodelink ssh` in the audit log, including any secrets "
           "in it. This setting has an effect only if audit-commands is true."),
     PLAIN("strict", BOOL, strict, "false", "STRICT",
-          "If a request contains a likely mistake, refuse the request instead of only warning. "
-          "Jobs and schedules that are already saved keep running, even if they contain such a "
-          "mistake."),
+          "Also refuse the likely mistakes that normally cause only a warning. Saved jobs and "
+          "schedules that have such a mistake keep running."),
     PLAIN("tls-ca-file", STRING, tls_ca_file, NULL, "TLS_CA_FILE",
           "CA certificates (PEM) that verify the other nodes. With tls-client-auth, they also "
           "verify agents and clients."),

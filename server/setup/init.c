@@ -64,8 +64,8 @@ static const struct nl_config_key KEYS[] = {
         "Name under which `nodelink --cluster` finds this cluster on this machine. The default is "
         "the cluster name."),
     KEY("strict", BOOL, strict, "false",
-        "Set `strict = true` on the nodes, so that the cluster refuses a likely mistake instead of "
-        "only warning about it."),
+        "Set `strict = true` on the nodes, so that the cluster also refuses the likely mistakes "
+        "that normally cause only a warning."),
     {.key = NULL},
 };
 

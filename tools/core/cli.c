@@ -50,11 +50,11 @@ const struct nl_arg NL_GLOBAL_ARGS[] = {
     {"insecure", 0, NL_ARG_BOOL, ARG(insecure), NULL, NULL,
      "Connect without TLS, even if NODELINK_CACERT is set"},
     {"strict", 0, NL_ARG_BOOL, ARG(strict), NULL, NULL,
-     "Fail instead of only warning if the command contains a likely mistake. Commands that change "
+     "Also refuse the likely mistakes that normally cause only a warning. Commands that change "
      "nothing still only warn (default: $NODELINK_STRICT)"},
     {"no-warn", 0, NL_ARG_LIST, ARG(no_warn), "RULE", NULL,
-     "Turn off the warning with this name, such as wide-selector. If the command saves a job, "
-     "schedule or group, a warning about its definition stays off for that object"},
+     "Accept what this rule refuses or warns about, such as wide-selector. If the command saves a "
+     "job, schedule or group, a rule about its definition stays off for that object"},
     {"help", 'h', NL_ARG_BOOL, ARG(help), NULL, NULL, "Show this help"},
     {0},
 };

@@ -1,4 +1,4 @@
-"""An excluded name that no agent has is reported wherever a selector is given."""
+"""An excluded name that no agent has is refused wherever a selector is given."""
 
 import json
 import subprocess
@@ -30,6 +30,12 @@ def ok(cluster: Cluster, *args: Any, **options: Any) -> subprocess.CompletedProc
     return result
 
 
+def enroll(cluster: Cluster, name: str) -> None:
+    control, channel = cluster.stub("n1")
+    with channel:
+        control.CreateAgentToken(stubs()["control"].CreateAgentTokenRequest(agent_id=name))
+
+
 def saving(kind: str, name: str, selector: str, *flags: str) -> list[str]:
     return {"group": ["group", "set", name, selector, *flags],
             "job": ["job", "set", name, "--on", selector, *flags, "--", "true"],
@@ -45,15 +51,16 @@ def definition(kind: str, name: str, selector: str) -> dict[str, Any]:
 
 @pytest.mark.parametrize("kind", ["group", "job", "schedule"])
 def test_flags(cluster: Cluster, kind: str) -> None:
-    refused = cluster.nl(*saving(kind, "typo", TYPO, "--strict"))
+    refused = cluster.nl(*saving(kind, "typo", TYPO))
     assert refused.returncode != 0 and SUGGESTION in refused.stderr, refused.stderr
     assert cluster.nl(kind, "show", "typo").returncode != 0
-    assert ok(cluster, *saving(kind, "typo", TYPO)).stderr.count(SUGGESTION) == 1
-    shown = json.loads(ok(cluster, *saving(kind, "typo", TYPO, "-o", "json")).stdout)
+    # The name of a deleted host may stay, but no new one may hide behind it.
+    enroll(cluster, "gone")
+    ok(cluster, *saving(kind, "typo", "a*,!gone"))
+    ok(cluster, "agent", "delete", "gone")
+    shown = json.loads(ok(cluster, kind, "edit", "typo", "--on", "*,!gone", "-o", "json").stdout)
     assert [w["rule"] for w in shown["warnings"]] == [RULE]
-    # Strict mode tolerates the stored name, but no new one behind it.
-    assert RULE in ok(cluster, kind, "edit", "typo", "--on", "*,!a-2", "--strict").stderr
-    refused = cluster.nl(kind, "edit", "typo", "--on", "*,!a-2,!b1", "--strict")
+    refused = cluster.nl(kind, "edit", "typo", "--on", "*,!gone,!b1")
     assert refused.returncode != 0 and "no agent is called b1" in refused.stderr
     silenced = saving(kind, "meant", TYPO, "--strict", "--no-warn", RULE)
     assert RULE not in ok(cluster, *silenced).stderr
@@ -62,14 +69,14 @@ def test_flags(cluster: Cluster, kind: str) -> None:
 @pytest.mark.parametrize("kind", ["group", "job", "schedule"])
 def test_files_and_http(cluster: Cluster, kind: str) -> None:
     text = json.dumps({f"{kind}s": [definition(kind, "filed", TYPO)]})
-    refused = cluster.nl("apply", "--strict", "-f", "-", input=text)
-    assert refused.returncode == 2 and SUGGESTION in refused.stderr, refused.stderr
-    assert ok(cluster, "apply", "-f", "-", input=text).stderr.count(SUGGESTION) == 1
+    refused = cluster.nl("apply", "-f", "-", input=text)
+    assert refused.returncode == 2 and refused.stderr.count(SUGGESTION) == 1, refused.stderr
     api, path, body = Api(cluster, "n1"), f"/v1/{kind}s/put", definition(kind, "put", TYPO)
-    reply = api.ask("PUT", f"{path}?strict=true", body)
-    assert reply.status == 400 and SUGGESTION in reply.body.decode()
     reply = api.ask("PUT", path, body)
-    assert reply.status == 200 and [w["rule"] for w in reply.json()["warnings"]] == [RULE]
+    assert reply.status == 400 and SUGGESTION in reply.body.decode()
+    body.get("spec", body)["no_warn"] = [RULE]
+    reply = api.ask("PUT", path, body)
+    assert reply.status == 200 and "warnings" not in reply.json()
 
 
 @pytest.mark.parametrize("selector", [
@@ -82,13 +89,13 @@ def test_correct_selectors_are_silent(cluster: Cluster, selector: str) -> None:
 
 def test_suggestions(cluster: Cluster) -> None:
     for name, fix in ("front", "'!@front'"), ("blue", "'!team=blue'"), ("zzz", "correct or remove"):
-        assert fix in ok(cluster, *saving("group", "guess", f"*,!{name}")).stderr
+        assert fix in cluster.nl(*saving("group", "guess", f"*,!{name}")).stderr
 
 
 def test_a_group_of_the_same_file(cluster: Cluster) -> None:
     text = json.dumps({"groups": [definition("group", "fresh", "a*")],
                        "jobs": [definition("job", "on-fresh", "@fresh,!a-2")]})
-    assert SUGGESTION in ok(cluster, "apply", "--dry-run", "-f", "-", input=text).stderr
+    assert SUGGESTION in cluster.nl("apply", "--dry-run", "-f", "-", input=text).stderr
 
 
 def test_runs(cluster: Cluster) -> None:
@@ -121,9 +128,7 @@ def test_an_inventory_host_without_an_agent(cluster: Cluster, selector: str,
 
 
 def test_definitions_outlive_an_excluded_host(cluster: Cluster) -> None:
-    control, channel = cluster.stub("n1")
-    with channel:
-        control.CreateAgentToken(stubs()["control"].CreateAgentTokenRequest(agent_id="leaving"))
+    enroll(cluster, "leaving")
     for kind in "group", "schedule":
         assert RULE not in ok(cluster, *saving(kind, "stays", "*,!leaving", "--strict")).stderr
     ok(cluster, "agent", "delete", "leaving")
@@ -140,8 +145,8 @@ def test_a_hidden_host_is_like_an_unknown_one(cluster: Cluster) -> None:
     def warning(name: str) -> str:
         body = definition("schedule", "hers", f"*,!{name}")
         reply = api.ask("PUT", "/v1/schedules/hers?dry-run=true", body)
-        assert reply.status == 200, reply.body
-        return json.dumps(reply.json()["warnings"])
+        assert reply.status == 400 and RULE in reply.body.decode(), reply.body
+        return json.dumps(reply.json()["error"]["message"])
 
     assert warning("a2").replace("a2", "a9") == warning("a9")
     assert "a2" not in warning("a-2")

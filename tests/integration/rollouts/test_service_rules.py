@@ -126,13 +126,14 @@ def test_a_paused_host_counts_and_does_not_stop_the_run(lb: Balancer) -> None:
     assert unfinished(lb) == lb.out() == ["a1"]
 
 
-def test_draining_the_last_host_is_a_warning(lb: Balancer) -> None:
+def test_draining_the_last_host_is_refused(lb: Balancer) -> None:
     job = save_deploy(lb, batch="3")
     break_hosts(lb, "deploy", "a1", "a2", "a3")
-    assert "[last-host]" in lb.nl("job", "run", job, "a4", "--dry-run").stderr
-    assert "drains a4, the last host" in lb.nl("job", "run", job, "a4", "--strict", code=2).stderr
+    assert "[last-host]" in lb.nl("job", "run", job, "a4", "--dry-run", code=125).stderr
+    assert "drains a4, the last host" in lb.nl("job", "run", job, "a4", code=2).stderr
+    reply = Api(lb.cluster, "n1").ask("POST", "/v1/runs", {"selection": "a4", "spec": {"job": job}})
+    assert reply.status == 400 and "[last-host]" in json.dumps(reply.json())
     assert lb.lines() == []
-    assert "[last-host]" in lb.nl("job", "run", job, "a4").stderr
     quiet = lb.nl("job", "run", job, "a4", "--strict", "--no-warn", "last-host")
     assert "last-host" not in quiet.stderr
 
@@ -141,23 +142,11 @@ def test_draining_the_last_host_is_a_warning(lb: Balancer) -> None:
     lb.nl("job", "run", job, "a4", "--strict")
 
 
-def test_a_strict_node_refuses_the_last_host_for_every_front_end(tmp_path: Path) -> None:
-    with Cluster(nodes=1, agents=5, sets=["strict=true"]) as c:
-        lb = Balancer(c, tmp_path)
-        job = save_deploy(lb, batch="3")
-        break_hosts(lb, "deploy", "a1", "a2", "a3")
-        reply = Api(c, "n1").ask("POST", "/v1/runs", {"selection": "a4", "spec": {"job": job}})
-        assert reply.status == 400 and "[last-host]" in json.dumps(reply.json())
-        assert "[last-host]" in lb.nl("job", "run", job, "a4", code=2).stderr
-        assert lb.lines() == []
-        lb.nl("job", "run", job, "a4", "--no-warn", "last-host")
-
-
 def test_a_restart_that_cannot_return_the_others_drains_the_last_host(lb: Balancer) -> None:
     save_deploy(lb, batch="3")
     break_hosts(lb, "deploy", "a1", "a2", "a3")
     lb.nl("job", "set", "restart", "--on", WEB, *lb.hooks(), "--", "true")
-    assert "drains a4, the last host" in lb.nl("job", "run", "restart", "--strict", code=2).stderr
+    assert "drains a4, the last host" in lb.nl("job", "run", "restart", code=2).stderr
 
 
 def test_deploying_host_by_host_is_no_mistake(lb: Balancer) -> None:
@@ -412,7 +401,7 @@ def test_a_single_task_of_the_job_is_protected(lb: Balancer) -> None:
 def test_a_lost_migration_puts_its_lock_in_doubt(tmp_path: Path) -> None:
     with Cluster(nodes=1, agents=2, sets=["disconnect-grace=2s", "unreachable-after=1s"]) as c:
         lb = Balancer(c, tmp_path)
-        migrate = ["run", "a1,a2", "--pick", "1", "--lock", "db", "--strict"]
+        migrate = ["run", "a1,a2", "--pick", "1", "--lock", "db"]
         lb.set("hold-migrate-a1")
         first = lb.start(*migrate, "--", lb.command("migrate"))
         lb.wait_for("migrate a1")
