@@ -92,6 +92,8 @@ static bool add_sso_user(struct nl_current *current, const Nodelink__V1__User *u
 }
 
 static bool add_schedule(struct nl_current *current, const Nodelink__V1__ScheduleRecord *record) {
+    current->schedule_versions =
+        (current->schedule_versions * 31 + record->created_ms) * 31 + record->version;
     if (current->shown_schedules == NULL) {
         current->shown_schedules = json_object();
     }

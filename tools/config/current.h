@@ -16,6 +16,7 @@ struct nl_current {
     json_t *identities;            // name -> identity, of every linked user
     json_t *shown_schedules;       // name -> nl_definition_shown; read with the schedules
     json_t *unsafe_schedules;      // name -> nl_schedule_warning; read with the schedules
+    uint64_t schedule_versions;    // a checksum that differs after each change of a schedule
     struct nl_client_error error;  // set when a function returns false
     ProtobufCMessage *listed;      // private: the last list reply, which may cover several kinds
     const char *listed_by;

@@ -98,6 +98,37 @@ static bool print_document(const struct nl_cli *cli, struct nl_current *current,
     return true;
 }
 
+// Each list is a request of its own, so an `apply` can take effect between two of them. The export
+// is therefore read until two readings agree. Returns NULL after setting current->error.
+static json_t *read_stable_document(struct nl_current *current, const bool *wanted) {
+    enum { READINGS_MAX = 8 };
+    json_t *previous = nullptr;
+    for (int i = 0; i < READINGS_MAX; i++) {
+        uint64_t versions = current->schedule_versions;
+        nl_current_close(current);
+        *current = (struct nl_current){
+            .cli = current->cli, .user = current->user, .is_admin = current->is_admin};
+        json_t *document = json_object();
+        bool ok = collect_objects(current, wanted, document) && add_sso_owners(current, document);
+        bool agrees =
+            ok && versions == current->schedule_versions && json_equal(document, previous);
+        json_decref(previous);
+        previous = document;
+        if (agrees) {
+            return document;
+        }
+        if (!ok) {
+            json_decref(document);
+            return nullptr;
+        }
+    }
+    json_decref(previous);
+    current->error = (struct nl_client_error){.code = NL_RPC_ABORTED,
+                                              .text = "it keeps changing while it is read",
+                                              .next = "try again when no apply is running"};
+    return nullptr;
+}
+
 static int run_export(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     bool wanted[NL_KINDS] = {false};
     struct nl_current current;
@@ -107,9 +138,8 @@ static int run_export(struct nl_cli *cli, const struct nl_operands *operands, co
     if (rc != NL_EXIT_OK) {
         return rc;
     }
-    json_t *document = json_object();
-    if (!collect_objects(&current, operands->count > 0 ? wanted : NULL, document) ||
-        !add_sso_owners(&current, document) || !print_document(cli, &current, document)) {
+    json_t *document = read_stable_document(&current, operands->count > 0 ? wanted : NULL);
+    if (document == NULL || !print_document(cli, &current, document)) {
         rc = nl_cli_fail_call(cli, &current.error, "export the configuration");
     } else if (!current.is_admin) {
         nl_output_note(cli,
