@@ -9,8 +9,10 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/config/timezone.h"
+#include "common/json/definition.h"
 #include "common/json/yaml_write.h"
-#include "common/mistakes/mistakes.h"
+#include "common/mistakes/request.h"
+#include "common/shell/program.h"
 #include "tools/config/crontab.h"
 #include "tools/config/crontab_name.h"
 #include "tools/core/args.h"
@@ -152,17 +154,61 @@ static bool has_here_documents(const char *shell) {
     return nl_text_is_listed(strrchr(shell, '/') + 1, SHELLS);
 }
 
-static bool starts_with_word(const char *text, const char *word) {
-    size_t len = strlen(word);
-    return strncmp(text, word, len) == 0 && (text[len] == ' ' || text[len] == '\t');
+// Returns whether the command is also valid as a user name that is followed by a command.
+static bool reads_as_user_column(const char *command, char user[NL_CRONTAB_TEXT_SIZE]) {
+    size_t len = strcspn(command, " \t");
+    const char *rest = command + len + strspn(command + len, " \t");
+    snprintf(user, NL_CRONTAB_TEXT_SIZE, "%.*s", (int)len, command);
+    return nl_crontab_user_ok(user) && strchr("-+<>|&;#", rest[0]) == nullptr &&
+           strncmp(rest, "2>", 2) != 0;
+}
+
+// A file with a user column has one in every line.
+static bool has_line_without_user(const char *text) {
+    char source[4 * NL_CRONTAB_TEXT_SIZE], user[NL_CRONTAB_TEXT_SIZE];
+    struct nl_crontab_line line;
+    while (*text != '\0') {
+        size_t len = strcspn(text, "\n");
+        snprintf(source, sizeof source, "%.*s", (int)len, text);
+        nl_crontab_parse_line(source, false, &line);
+        if (line.kind == NL_CRONTAB_JOB && !reads_as_user_column(line.command, user)) {
+            return true;
+        }
+        text += len + (text[len] == '\n');
+    }
+    return false;
+}
+
+// The accounts of the hosts are unknown here. Unless the file has no user column for certain, any
+// first word may therefore be one, except the name of a common program.
+static bool may_start_with_user(const struct nl_crontab_import *import, const char *command) {
+    static const char PROGRAMS[] =
+        "cd test if for while until case exec command eval source export set umask ulimit echo "
+        "printf "
+        "sleep env nice ionice nohup timeout time flock sudo su chronic run-parts sh bash dash zsh "
+        "php "
+        "python python2 python3 perl ruby java npm bundle composer make docker podman systemctl "
+        "service "
+        "find rm cp mv cat touch mkdir chmod chown tar gzip rsync scp ssh curl wget logger "
+        "logrotate "
+        "mysqldump pg_dump pg_dumpall psql sqlite3 certbot restic borg rclone aws apt apt-get dnf "
+        "yum";
+    char word[NL_CRONTAB_TEXT_SIZE];
+    if (import->user == nullptr || !reads_as_user_column(command, word)) {
+        return false;
+    }
+    return strcmp(word, "root") == 0 || strcmp(word, import->user) == 0 ||
+           nl_shell_name_in(word, "www-data nobody daemon") ||
+           (!import->has_no_user_column && !nl_shell_name_in(word, PROGRAMS));
 }
 
 static bool check_job(struct nl_crontab_import *import, const struct nl_crontab_line *job) {
     const char *shell = get_variable(import, "SHELL"), *home = get_variable(import, "HOME");
     size_t input_len = strlen(job->input);
-    if (import->user != NULL &&
-        (starts_with_word(job->command, "root") || starts_with_word(job->command, import->user))) {
-        return refuse(import, "the command starts with a user name, as in a system crontab",
+    if (may_start_with_user(import, job->command)) {
+        return refuse(import,
+                      "the command starts with a user name, as in a system crontab, or with an "
+                      "unknown program",
                       "use --system instead of --as, or write the full path of the program");
     }
     if (shell[0] != '/') {
@@ -330,6 +376,30 @@ static bool set_notify(struct nl_crontab_import *import, json_t *schedule) {
     return json_object_set_new(schedule, "notify", notify) == 0;
 }
 
+// The command works as it does under cron, so `apply` must not refuse it for a likely mistake.
+static bool silence_refusals(const struct nl_crontab_import *import, json_t *schedule) {
+    json_t *copy = json_deep_copy(schedule), *spec = json_object_get(schedule, "spec");
+    Nodelink__V1__ConfigChange *change = nullptr;
+    struct nl_mistakes found = {};
+    char why[NL_MISTAKE_TEXT_SIZE];
+    bool ok = copy != nullptr;
+    if (ok && nl_definition_parse(NL_KIND_SCHEDULE, copy, &change, why, sizeof why) == NL_OK) {
+        nl_mistakes_of_work(change->schedule->schedule->plan->spec, nullptr, nullptr, &found);
+    }
+    for (size_t i = 0; ok && i < found.count; i++) {
+        const struct nl_mistake *m = &found.items[i];
+        if (m->level == NL_MISTAKE_HARMFUL) {
+            warn(import, m->text, m->fix);
+            ok = (json_object_get(spec, "no_warn") != nullptr ||
+                  json_object_set_new(spec, "no_warn", json_array()) == 0) &&
+                 silence(json_object_get(spec, "no_warn"), m->rule);
+        }
+    }
+    nl_change_free(change);
+    json_decref(copy);
+    return ok;
+}
+
 static int add_job(struct nl_crontab_import *import, const struct nl_crontab_line *job,
                    const struct nl_buf *comment) {
     const char *user = import->user != NULL ? import->user : job->user;
@@ -360,7 +430,8 @@ static int add_job(struct nl_crontab_import *import, const struct nl_crontab_lin
               set_text(schedule, "selection", import->selection) &&
               set_times(schedule, job, zone) &&
               json_object_set_new(schedule, "spec", build_spec(import, job, user)) == 0 &&
-              set_notify(import, schedule) && json_array_append(import->schedules, schedule) == 0 &&
+              set_notify(import, schedule) && silence_refusals(import, schedule) &&
+              json_array_append(import->schedules, schedule) == 0 &&
               json_array_append_new(import->comments, json_stringn(above, comment->len)) == 0;
     json_decref(schedule);
     return ok ? NL_OK : NL_ENOMEM;
@@ -378,6 +449,7 @@ int nl_crontab_convert(struct nl_crontab_import *import, char *text) {
     struct nl_crontab_line line;
     struct nl_buf comment;
     nl_buf_init(&comment, 0);
+    import->has_no_user_column = import->has_no_user_column || has_line_without_user(text);
     int rv = open_import(import);
     while (rv == NL_OK && text != NULL) {
         char *source = strsep(&text, "\n");

@@ -19,8 +19,9 @@ struct nl_crontab_finding {
 // Set the public fields and zero the others. Close the struct even after an error.
 struct nl_crontab_import {
     const char *selection, *timezone, *prefix;
-    const char *user;    // the owner of a user's crontab; NULL: the file has a user column
-    const char *notify;  // the target that replaces mail; or NULL
+    const char *user;         // the owner of a user's crontab; NULL: the file has a user column
+    const char *notify;       // the target that replaces mail; or NULL
+    bool has_no_user_column;  // certain, and not only claimed by `user`
     enum nl_cron_tz cron_tz;
     void (*report)(void *context, const struct nl_crontab_finding *finding);
     void *context;

@@ -53,11 +53,14 @@ static bool is_in_cron_d(const char *path) {
     return fnmatch("*/etc/cron.d/*", path, 0) == 0;
 }
 
+static bool is_spooled(const char *path) {
+    return fnmatch("*/var/spool/cron/*", path, 0) == 0;
+}
+
 // Sets *ret_user to the crontab's owner, or to NULL for a system crontab. `path` is absolute or "".
 static int choose_format(const struct nl_cli *cli, const struct options *o, const char *path,
                          const char **ret_user) {
     bool is_system = is_in_cron_d(path) || fnmatch("*/etc/crontab", path, 0) == 0;
-    bool is_spooled = fnmatch("*/var/spool/cron/*", path, 0) == 0;
     *ret_user = o->user;
     if (o->user != NULL && o->system) {
         return nl_cli_usage(cli,
@@ -67,10 +70,10 @@ static int choose_format(const struct nl_cli *cli, const struct options *o, cons
     if (o->user != NULL && is_system) {
         return nl_cli_usage(cli, "%s names the user on each line; remove --as", path);
     }
-    if (o->system && is_spooled) {
+    if (o->system && is_spooled(path)) {
         return nl_cli_usage(cli, "%s is a user's crontab; remove --system", path);
     }
-    if (o->user == NULL && is_spooled) {
+    if (o->user == NULL && is_spooled(path)) {
         *ret_user = strrchr(path, '/') + 1;
     }
     if (*ret_user == NULL && !o->system && !is_system) {
@@ -313,6 +316,7 @@ static int run_import(struct nl_cli *cli, const struct nl_operands *operands, co
         path[0] = '\0';
     }
     int rc = choose_format(cli, o, path, &import.user);
+    import.has_no_user_column = is_spooled(path);
     rc = rc == NL_EXIT_OK ? check_options(cli, o) : rc;
     rc = rc == NL_EXIT_OK ? check_selector(cli, import.selection) : rc;
     for (size_t i = 0; rc == NL_EXIT_OK && i < o->environments.count; i++) {
