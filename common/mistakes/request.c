@@ -89,7 +89,7 @@ static void check_batch_rules(const Plan *rules, bool has_batches, struct nl_mis
         return;
     }
     if (rules->ask && rules->pause_ms != 0) {
-        nl_mistakes_add(found, NL_RULE_NO_EFFECT, NL_MISTAKE_MINOR, "ask",
+        nl_mistakes_add(found, NL_RULE_NO_EFFECT, NL_MISTAKE_HARMFUL, "ask",
                         "ask and pause_ms exclude each other", "remove one of the two");
     }
     if ((rules->ask || rules->pause_ms != 0 || rules->check != NULL) && !has_batches) {

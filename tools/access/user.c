@@ -43,6 +43,7 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
         user.n_roles = roles.count;
         user.roles = roles.items;
         request.set_user = &user;
+        request.if_revision = nl_message_text(cli->replaces ? "" : "none");
         rc = nl_access_save(cli, &request, NL_KIND_USER, user.name,
                             json_pack("{s:s, s:o}", "user", user.name, "roles",
                                       nl_json_strings(user.roles, user.n_roles)));
@@ -166,15 +167,16 @@ const struct nl_command NL_CMD_USER_ADD = {
     .name = "user add",
     .operands = "NAME",
     .required_flags = "--role ROLE",
-    .summary = "Create a user, or replace a user's roles",
+    .summary = "Create a user",
     .details =
         "A user may do everything that any of its roles allows. A new user needs a token, unless "
         "it signs in through an identity provider. For a person, use 'nodelink user invite NAME "
         "--role ROLE' instead. It creates the user and prints a login command.\n"
         "\n"
-        "If you run this command for a single sign-on user, the user has only the roles that you "
-        "give here. The user's groups at the identity provider then no longer determine the "
-        "roles.\n",
+        "If the user exists with other roles, this command fails. To replace the roles, write "
+        "'nodelink user set' instead. "
+        "For a single sign-on user, the groups at the identity provider then no longer determine "
+        "the roles.\n",
     .examples =
         "nodelink user add ann --role operator\n"
         "nodelink token create --user ann\n",

@@ -345,7 +345,7 @@ static int run_apply(struct nl_cli *cli, const struct nl_operands *operands, con
     if (rc == NL_EXIT_OK && !nl_plan_make(&plan, &files, &current, o->prune)) {
         rc = nl_cli_fail_call(cli, &current.error, what);
     }
-    rc = rc == NL_EXIT_OK ? nl_plan_check_mistakes(cli, &plan, &files) : rc;
+    rc = rc == NL_EXIT_OK ? nl_plan_check_mistakes(cli, &plan, &files, &current) : rc;
     rc = rc == NL_EXIT_OK ? execute_plan(cli, &plan, &current, o->dry_run) : rc;
     nl_plan_close(&plan);
     nl_current_close(&current);

@@ -1,12 +1,15 @@
 #include "tools/config/mistakes.h"
 
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/shell/program.h"
 #include "tools/core/warnings.h"
 
 // ---- skipped files -------------------------------------------------------------
@@ -30,6 +33,27 @@ static bool is_named_like_definitions(const char *path) {
            strcasestr(name, ".json") != NULL;
 }
 
+// Whether the file is a copy of one beside it, as jobs.yaml~ and jobs.yaml.orig are of jobs.yaml.
+static bool is_backup_copy(const char *path) {
+    const char *name = basename(path), *yaml = strstr(name, ".yaml"), *yml = strstr(name, ".yml");
+    char original[PATH_MAX];
+    if (yaml == nullptr && yml == nullptr) {
+        return false;
+    }
+    const char *end = yaml != nullptr ? yaml + strlen(".yaml") : yml + strlen(".yml");
+    snprintf(original, sizeof original, "%.*s", (int)(end - path), path);
+    return nl_shell_name_in(end, "~ .bak .orig .old .save") && access(original, F_OK) == 0;
+}
+
+// A command that failed to write a file leaves it empty. Other skipped files without objects are
+// probably templates, the settings of other programs, or commented out.
+static bool is_empty_input(const char *path) {
+    const char *dot = strrchr(path, '.');
+    struct stat st;
+    return basename(path)[0] != '.' && dot != nullptr && nl_shell_name_in(dot, ".yaml .yml") &&
+           stat(path, &st) == 0 && st.st_size == 0;
+}
+
 static void check_skipped_file(const struct nl_plan *plan, const char *path, const char *why,
                                struct nl_mistakes *found) {
     char text[NL_MISTAKE_TEXT_SIZE];
@@ -42,13 +66,15 @@ static void check_skipped_file(const struct nl_plan *plan, const char *path, con
         nl_text_format(text, sizeof text,
                        "--prune removes %s %.64s, but the skipped file %s defines it",
                        NL_KIND_INFO[removal->kind].name, removal->name, path);
-        nl_mistakes_add(found, NL_RULE_SKIPPED_FILE, NL_MISTAKE_HARMFUL, "", text,
+        nl_mistakes_add(found, NL_RULE_SKIPPED_FILE,
+                        is_backup_copy(path) ? NL_MISTAKE_MINOR : NL_MISTAKE_HARMFUL, "", text,
                         "name the file with -f to keep its objects, or move it away");
     } else if (is_named_like_definitions(path) && (rv != NL_OK || content.n == 0) &&
                strcasestr(path, ".json") == NULL) {
         nl_text_format(text, sizeof text, "--prune removes objects while %.200s is skipped: %s",
                        path, why);
-        nl_mistakes_add(found, NL_RULE_SKIPPED_FILE, NL_MISTAKE_HARMFUL, "", text,
+        nl_mistakes_add(found, NL_RULE_SKIPPED_FILE,
+                        is_empty_input(path) ? NL_MISTAKE_HARMFUL : NL_MISTAKE_MINOR, "", text,
                         "correct the file, or move it away");
     }
     nl_files_close(&content);
@@ -86,13 +112,32 @@ static json_t *describe(const struct nl_declared *object, const struct nl_mistak
     return nl_output_string(text);
 }
 
+// A mistake that the cluster has already must not prevent other changes.
+static void mark_stored(const struct nl_declared *object, const struct nl_current *current,
+                        struct nl_mistakes *found) {
+    json_t *stored = json_deep_copy(json_object_get(current->objects[object->kind], object->name));
+    Nodelink__V1__ConfigChange *old = nullptr;
+    char why[NL_MISTAKE_TEXT_SIZE];
+    if (stored != nullptr &&
+        nl_definition_parse(object->kind, stored, &old, why, sizeof why) == NL_OK) {
+        struct nl_mistakes before = {};
+        nl_mistakes_of_definition(&old->base, nullptr, &before);
+        nl_mistakes_mark_stored(found, &before);
+    }
+    nl_change_free(old);
+    json_decref(stored);
+}
+
 static int check_object(const struct nl_cli *cli, const struct nl_plan *plan,
-                        const struct nl_declared *object) {
+                        const struct nl_declared *object, const struct nl_current *current) {
     struct nl_mistakes found = nl_warnings_begin(cli);
     char line[NL_MISTAKE_LINE_SIZE];
     nl_mistakes_of_definition(&object->change->base, NULL, &found);
+    if (found.count > 0 && !cli->strict) {
+        mark_stored(object, current, &found);
+    }
     if (nl_mistakes_refusal(&found, cli->strict, line)) {
-        json_t *text = describe(object, &found.items[0], line);
+        json_t *text = describe(object, nl_mistakes_refused(&found, cli->strict), line);
         nl_cli_error(cli, "INVALID_ARGUMENT", NULL, "%s",
                      text != NULL ? json_string_value(text) : line);
         json_decref(text);
@@ -106,10 +151,10 @@ static int check_object(const struct nl_cli *cli, const struct nl_plan *plan,
 }
 
 int nl_plan_check_mistakes(struct nl_cli *cli, const struct nl_plan *plan,
-                           const struct nl_files *files) {
+                           const struct nl_files *files, const struct nl_current *current) {
     int rc = NL_EXIT_OK;
     for (size_t i = 0; i < files->n; i++) {
-        if (check_object(cli, plan, &files->objects[i]) != NL_EXIT_OK) {
+        if (check_object(cli, plan, &files->objects[i], current) != NL_EXIT_OK) {
             rc = NL_EXIT_USAGE;
         }
     }

@@ -9,6 +9,7 @@
 #include "common/proto/messages.h"
 #include "common/proto/users.h"
 #include "tools/config/sso_users.h"
+#include "tools/core/warnings.h"
 
 #define PAUSE(name) NODELINK__V1__SCHEDULE_SET__PAUSE__##name
 
@@ -101,6 +102,40 @@ static bool keep_owner_and_pause(const struct nl_step *step, const struct nl_cur
         inherit_field(step->after, step->before, "paused");
     }
     return true;
+}
+
+// Both arguments are the fields of a command. Compare nl_spec_same_command.
+static bool inherit_secrets(json_t *after, const json_t *before) {
+    static const char *const BOUND[] = {"cmd",     "argv",  "script", "env",  "working_dir",
+                                        "as_user", "input", "shell",  "login"};
+    for (size_t i = 0; i < sizeof BOUND / sizeof *BOUND; i++) {
+        const json_t *a = json_object_get(after, BOUND[i]), *b = json_object_get(before, BOUND[i]);
+        if (a != b && !json_equal(a, b)) {
+            return false;
+        }
+    }
+    if (json_object_get(after, "secrets") == nullptr) {
+        inherit_field(after, before, "secrets");
+    }
+    return true;
+}
+
+// The node keeps the secrets of an unchanged command, so their absence in a file is no difference.
+static void keep_secrets(const struct nl_step *step, const struct nl_cli *cli) {
+    bool is_job = step->kind == NL_KIND_JOB;
+    const Nodelink__V1__TaskSpec *spec =
+        is_job ? step->change->job->job->spec : step->change->schedule->schedule->plan->spec;
+    struct nl_mistakes rules = nl_warnings_begin(cli);
+    if (spec == nullptr) {
+        return;
+    }
+    nl_mistakes_silence(&rules, spec->no_warn, spec->n_no_warn);
+    if ((rules.silenced & NL_RULE_BIT(NL_RULE_LOST_SECRETS)) == 0 &&
+        inherit_secrets(is_job ? step->after : json_object_get(step->after, "spec"),
+                        is_job ? step->before : json_object_get(step->before, "spec"))) {
+        inherit_secrets(json_object_get(step->after, "verify"),
+                        json_object_get(step->before, "verify"));
+    }
 }
 
 // Asks a node whether a notification target's URL or key has changed, because the client cannot
@@ -233,6 +268,9 @@ static bool plan_declared_object(struct nl_plan *plan, const struct nl_declared 
     }
     if (step->kind == NL_KIND_SCHEDULE) {
         add_cluster_defaults(plan, step, current);
+    }
+    if (step->kind == NL_KIND_JOB || step->kind == NL_KIND_SCHEDULE) {
+        keep_secrets(step, current->cli);
     }
     if (json_equal(step->before, step->after)) {
         warn_of_removed_owner(plan, step);

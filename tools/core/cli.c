@@ -490,6 +490,7 @@ static int dispatch(struct nl_cli *cli, int argc, char **argv) {
     if (command == NULL) {
         return no_command(cli, argc, argv);
     }
+    cli->replaces = nl_args_spells(argv[words - 1], strlen(argv[words - 1]), "set", strlen("set"));
     if (cli->timeout_ms != 0 && nl_args_find(command->args, "timeout") != NULL) {
         return nl_cli_usage(cli, "--timeout must come after '%s', which has its own --timeout",
                             command->name);

@@ -48,6 +48,7 @@ struct nl_cli {
     uint64_t no_warn_once;
     bool help;
     const struct nl_command *command;  // the one that is running
+    bool replaces;                     // it was typed with the verb `set`, and not `add`
     bool dry_run;                      // it was given --dry-run
     uint64_t warned;                   // a bit for each rule that it has warned about (warnings.h)
     // The id that the command was given (or NULL), and the kinds that it accepts (resolve.h).

@@ -25,38 +25,12 @@ static ProtobufCMessage *list_problems(const struct nl_cli *cli,
     return nl_cli_call(cli, &call, NULL, NULL);
 }
 
-static bool is_of_dependent(const struct nl_removal *r,
-                            const Nodelink__V1__ChangeProblem *problem) {
-    return (r->change->job != NULL || r->change->group != NULL) &&
-           problem->code == NL_RPC_FAILED_PRECONDITION;
-}
-
-// Reports the objects that need the job or group. Returns an exit code.
-static int warn_of_dependents(const struct nl_cli *cli, const struct nl_removal *r,
-                              const Nodelink__V1__ListChangeProblemsReply *found) {
-    int rc = NL_EXIT_OK;
-    for (size_t i = 0; rc == NL_EXIT_OK && i < found->n_problems; i++) {
-        const char *problem = found->problems[i]->text, *fix = strrchr(problem, ';');
-        char text[NL_MISTAKE_TEXT_SIZE];
-        if (is_of_dependent(r, found->problems[i])) {
-            nl_text_format(text, sizeof text, "%s %s: %.*s", r->kind, r->name,
-                           (int)(fix != NULL ? (size_t)(fix - problem) : strlen(problem)), problem);
-            rc = nl_warnings_report_one(cli, NL_RULE_BROKEN_DEPENDENT, NL_MISTAKE_MINOR, text,
-                                        "change or remove that object too");
-        }
-    }
-    return rc;
-}
-
-static void print_other_problems(const struct nl_removal *r,
-                                 const Nodelink__V1__ListChangeProblemsReply *found) {
+static void print_problems(const struct nl_removal *r,
+                           const Nodelink__V1__ListChangeProblemsReply *found) {
     for (size_t i = 0; i < found->n_problems; i++) {
         char text[2 * NL_MISTAKE_LINE_SIZE];
-        if (!is_of_dependent(r, found->problems[i])) {
-            nl_text_format(text, sizeof text, "%s %s: %s", r->kind, r->name,
-                           found->problems[i]->text);
-            nl_warnings_print_message(text);
-        }
+        nl_text_format(text, sizeof text, "%s %s: %s", r->kind, r->name, found->problems[i]->text);
+        nl_warnings_print_message(text);
     }
 }
 
@@ -96,12 +70,9 @@ static int remove_and_report(const struct nl_cli *cli, const struct nl_removal *
 
 int nl_remove(const struct nl_cli *cli, const struct nl_removal *r) {
     ProtobufCMessage *message = r->change != NULL ? list_problems(cli, r->change) : NULL;
-    int rc = message != NULL ? warn_of_dependents(cli, r, (const void *)message) : NL_EXIT_OK;
-    if (rc == NL_EXIT_OK) {
-        rc = remove_and_report(cli, r);
-    }
+    int rc = remove_and_report(cli, r);
     if (rc == NL_EXIT_OK && message != NULL) {
-        print_other_problems(r, (const void *)message);
+        print_problems(r, (const void *)message);
     }
     nl_rpc_message_free(message);
     return rc;

@@ -270,7 +270,10 @@ static void report_saved_schedule(const struct nl_cli *cli, const Nodelink__V1__
 static int save_schedule(struct nl_cli *cli, Nodelink__V1__SetScheduleRequest *request,
                          bool dry_run) {
     const Nodelink__V1__Schedule *schedule = request->schedule;
-    request->dry_run = dry_run;
+    if (nl_request_set_options(&request->base, dry_run, cli->replaces ? nullptr : "none") !=
+        NL_OK) {
+        return nl_cli_usage(cli, "out of memory");
+    }
     int rc = NL_EXIT_OK;
     ProtobufCMessage *message =
         nl_cli_change_idempotent(cli, "SetSchedule", &request->base, "set the schedule", &rc);
@@ -325,7 +328,7 @@ const struct nl_command NL_CMD_SCHEDULE_ADD = {
     .name = "schedule add",
     .operands = "NAME [AGENTS]",
     .required_flags = "TIMING",
-    .summary = "Create or replace a schedule",
+    .summary = "Create a schedule",
     .details =
         "Each time the schedule is due, the cluster starts a run on the agents that match AGENTS "
         "at that moment. The cluster never starts two runs for the same due time, even if nodes "
@@ -334,8 +337,10 @@ const struct nl_command NL_CMD_SCHEDULE_ADD = {
         "TIMING is exactly one of the flags --cron, --every, --at and --when. Omit AGENTS only if "
         "you give --label or --all. With --job, omit the command.\n"
         "\n"
-        "If the schedule already exists, this command replaces it and prints each changed field. "
-        "The schedule keeps its owner unless you pass --owner. If the schedule was paused, or on "
+        "If the schedule exists with a different definition, this command fails. To replace it, "
+        "write 'nodelink schedule set' instead. "
+        "The schedule keeps its owner unless you pass --owner, and its secrets if the command is "
+        "unchanged. If the schedule was paused, or on "
         "hold after a restore, it stays in that state.\n",
     .examples =
         "nodelink schedule add backup role=db --cron '0 2 * * *' \\\n"

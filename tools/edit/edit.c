@@ -332,6 +332,19 @@ void nl_edit_close(struct nl_edit *edit) {
     nl_run_script_close(&edit->script);
 }
 
+// Whoever writes `--unset secrets` means to delete them.
+static bool names_secrets_field(const struct nl_operands *operands) {
+    for (size_t i = 0; i < operands->n_flags; i++) {
+        const struct nl_arg_typed *flag = &operands->flags[i];
+        bool is_path = strcmp(flag->name, "unset") == 0 || strcmp(flag->name, "set") == 0;
+        if (is_path && memmem(flag->value, strcspn(flag->value, "="), "secrets",
+                              strlen("secrets")) != nullptr) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static int edit_object(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMessage *record,
                        const struct nl_edit_flag *flags, const struct nl_operands *operands,
                        const struct nl_edit_options *o) {
@@ -340,8 +353,9 @@ static int edit_object(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMes
                                                   : nl_edit_definition(kind, record);
     char revision[NL_REVISION_SIZE];
     nl_revision(record, revision);
-    // An edit keeps the secrets, unless the user asks to remove them.
-    cli->no_warn_once |= NL_RULE_BIT(NL_RULE_LOST_SECRETS);
+    if (names_secrets_field(operands)) {
+        cli->no_warn_once |= NL_RULE_BIT(NL_RULE_LOST_SECRETS);
+    }
     int rc = nl_edit_build(&edit, definition, flags, operands,
                            o->if_revision != NULL ? o->if_revision : revision);
     if (rc == NL_EXIT_OK) {

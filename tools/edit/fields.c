@@ -153,7 +153,7 @@ static int warn_if_kept(const struct nl_fields *fields, const char *path, const 
     } else {
         return NL_EXIT_OK;
     }
-    return nl_warnings_report_one(fields->cli, NL_RULE_NO_EFFECT, NL_MISTAKE_MINOR, text, fix);
+    return nl_warnings_report_one(fields->cli, NL_RULE_NO_EFFECT, NL_MISTAKE_HARMFUL, text, fix);
 }
 
 int nl_field_unset(const struct nl_fields *fields, const char *path) {

@@ -6,9 +6,11 @@
 
 #include "cluster/state/draft.h"
 #include "cluster/state/edits.h"
+#include "cluster/state/rights.h"
 #include "common/base/err.h"
 #include "common/proto/messages.h"
 #include "common/proto/revision.h"
+#include "common/proto/runs.h"
 #include "server/auth/auth.h"
 #include "server/auth/ci_identity.h"
 #include "server/control/config/edit_report.h"
@@ -78,6 +80,45 @@ static const char *wanted_revision(const ProtobufCMessage *request) {
     return field != NULL ? *(char *const *)nl_message_values(request, field, &n) : "";
 }
 
+// Returns the first field that keeps a request for a new object from repeating the stored one, or
+// NULL. Encrypted values always differ, and anybody may take over a schedule without an owner.
+static const char *find_conflict(const struct nl_control_op *op, const struct edit *edit) {
+    const Nodelink__V1__EditReport *report = edit->made.report;
+    const Nodelink__V1__ScheduleRecord *record =
+        edit->made.kind == NL_KIND_SCHEDULE
+            ? nl_state_schedule(nl_control_state(op), edit->made.name)
+            : nullptr;
+    if (record != nullptr && record->schedule->at_ms != 0 && nl_schedule_is_over(record)) {
+        return nullptr;  // its name is free again
+    }
+    bool is_orphan = record != nullptr &&
+                     nl_owner_was_removed(nl_control_state(op), record->schedule->plan->spec);
+    for (size_t i = 0; i < report->n_changes; i++) {
+        const Nodelink__V1__FieldChange *change = report->changes[i];
+        bool takes_over = is_orphan && strncmp(change->field, "owner", strlen("owner")) == 0;
+        if (!takes_over && (record == nullptr || !change->secret)) {
+            return change->field;
+        }
+    }
+    return nullptr;
+}
+
+static bool may_create(const struct nl_control_op *op, const struct edit *edit) {
+    enum nl_kind kind = edit->made.kind;
+    const char *field = find_conflict(op, edit), *name = NL_KIND_INFO[kind].name;
+    char next[128] = "Choose another name, or edit the existing one";
+    if (kind == NL_KIND_USER || kind == NL_KIND_SCHEDULE) {
+        snprintf(next, sizeof next,
+                 "Change it with nodelink %s edit, or replace it with nodelink %s set", name, name);
+    }
+    if (field != nullptr) {
+        nl_control_fail(op->call, NL_RPC_ABORTED,
+                        "failed: %s %s already exists, and differs in %s; nothing was changed. %s",
+                        name, edit->made.name, field, next);
+    }
+    return field == nullptr;
+}
+
 // Checks the request's `if_revision`. A request that changes nothing always passes, so that a
 // client can repeat it after a lost reply.
 static bool revision_ok(const struct nl_control_op *op, const struct edit *edit) {
@@ -86,6 +127,9 @@ static bool revision_ok(const struct nl_control_op *op, const struct edit *edit)
     if (wanted[0] == '\0' || strcmp(wanted, edit->revision) == 0 ||
         (report != NULL && report->n_changes == 0)) {
         return true;
+    }
+    if (report != NULL && strcmp(wanted, "none") == 0) {
+        return may_create(op, edit);
     }
     if (report == NULL) {
         nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT,
@@ -182,20 +226,19 @@ static bool find_effects(struct nl_control_op *op, struct edit *edit, struct nl_
     return rv == NL_OK;
 }
 
-// In strict mode, refuses to remove a job or group that another object needs. Returns false as
-// find_effects does.
+// Refuses to remove a job or group that another object needs. Returns false as find_effects does.
 static bool check_removal(struct nl_control_op *op, struct edit *edit, const Command *command) {
     struct nl_mistakes found = {0};
     char text[NL_MISTAKE_LINE_SIZE];
     if ((command->body_case != NODELINK__V1__COMMAND__BODY_JOB_SET &&
          command->body_case != NODELINK__V1__COMMAND__BODY_GROUP_SET) ||
-        !nl_control_is_strict(op->control->server, op->request)) {
+        nl_state_edited(nl_control_state(op), command) == nullptr) {
         return true;
     }
     if (!find_effects(op, edit, &found)) {
         return false;
     }
-    if (nl_mistakes_refusal(&found, true, text)) {
+    if (nl_mistakes_refusal(&found, nl_control_is_strict(op->control->server, op->request), text)) {
         nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT, "%s", text);
         return false;
     }

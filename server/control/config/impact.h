@@ -28,8 +28,8 @@ struct nl_impact {
     // `is_problem` means that something fails or is lost. May return NL_ENOMEM.
     int (*note)(void *user, bool is_problem, enum nl_kind kind, const char *name, const char *text);
     // The same for an effect that is probably not intended.
-    int (*mistake)(void *user, enum nl_mistake_rule rule, enum nl_kind kind, const char *name,
-                   const char *text, const char *fix);
+    int (*mistake)(void *user, enum nl_mistake_rule rule, enum nl_mistake_level level,
+                   enum nl_kind kind, const char *name, const char *text, const char *fix);
     void *user;
 };
 
@@ -48,5 +48,7 @@ int nl_impact_on_rights(const struct nl_impact *impact, const Nodelink__V1__Acce
 // Reports the stored secrets that the change deletes, and a new verify
 // command that has no copy of them. May return NL_ENOMEM.
 int nl_impact_on_secrets(const struct nl_impact *impact, const Nodelink__V1__ConfigChange *c);
+// Returns whether the change replaces a job or schedule whose command has secrets.
+bool nl_change_replaces_secrets(const struct nl_state *state, const Nodelink__V1__ConfigChange *c);
 
 #endif

@@ -143,7 +143,8 @@ static int warn_of_missing_secrets(const struct nl_impact *impact, enum nl_kind 
     }
     snprintf(text, sizeof text, "will fail on hosts that cannot decrypt its secrets: %s",
              join_names(&names, list));
-    return impact->mistake(impact->user, NL_RULE_MISSING_SECRETS, kind, name, text,
+    return impact->mistake(impact->user, NL_RULE_MISSING_SECRETS, NL_MISTAKE_MINOR, kind, name,
+                           text,
                            "set the secrets again after this change, with nodelink secret rotate");
 }
 
@@ -165,14 +166,21 @@ static const char *name_source_of_rules(const Plan *asked, bool of_stop_rule) {
 // Warns of limits that `before` has and `after` lacks, unless the definition `asked` had set them,
 // in which case the changed fields show their removal. The two plans have their defaults.
 static int warn_of_lost_rules(const struct nl_impact *impact, enum nl_kind kind, const char *name,
-                              const Plan *asked, const Plan *before, const Plan *after) {
+                              const Plan *asked, const Plan *before, const Plan *after,
+                              size_t n_hosts) {
+    enum { DEFAULT_PARALLEL = 50 };  // of the client
     char text[NL_IMPACT_TEXT_SIZE];
     int rv = NL_OK;
     if (asked->failures_max == 0 && before->failures_max != 0 && after->failures_max == 0) {
         snprintf(text, sizeof text,
                  "will no longer stop when a host fails, because that rule came with %s",
                  name_source_of_rules(asked, true));
-        rv = impact->mistake(impact->user, NL_RULE_LOST_LIMIT, kind, name, text,
+        // A stop rule spares no host if all of them start together.
+        bool is_staged = n_hosts > DEFAULT_PARALLEL || nl_plan_has_batches(before) ||
+                         before->parallel != 0 || nl_plan_has_batches(after) ||
+                         after->parallel != 0;
+        rv = impact->mistake(impact->user, NL_RULE_LOST_LIMIT,
+                             is_staged ? NL_MISTAKE_HARMFUL : NL_MISTAKE_MINOR, kind, name, text,
                              "to keep it, set stop_after (--stop-after 1)");
     }
     if (rv == NL_OK && asked->n_batches == 0 && before->n_batches > 0 && after->n_batches == 0 &&
@@ -180,7 +188,7 @@ static int warn_of_lost_rules(const struct nl_impact *impact, enum nl_kind kind,
         snprintf(text, sizeof text,
                  "will run on more hosts at once, because its batch size came with %s",
                  name_source_of_rules(asked, false));
-        rv = impact->mistake(impact->user, NL_RULE_LOST_LIMIT, kind, name, text,
+        rv = impact->mistake(impact->user, NL_RULE_LOST_LIMIT, NL_MISTAKE_HARMFUL, kind, name, text,
                              "to keep it, set batches (--batch 1)");
     }
     return rv;
@@ -221,7 +229,7 @@ int nl_impact_on_job(struct nl_impact *impact, const Nodelink__V1__JobSet *job) 
     Plan asked = plan_of_job(old), had = asked, has = plan_of_job(job);
     nl_plan_default_limits(&had);
     nl_plan_default_limits(&has);
-    rv = warn_of_lost_rules(impact, NL_KIND_JOB, job->name, &asked, &had, &has);
+    rv = warn_of_lost_rules(impact, NL_KIND_JOB, job->name, &asked, &had, &has, after.n);
     return rv == NL_OK
                ? warn_of_missing_secrets(impact, NL_KIND_JOB, job->name, &has, &before, &after)
                : rv;
@@ -289,7 +297,11 @@ static int warn_if_stopped(const struct nl_impact *impact, const struct version 
     }
     snprintf(text, sizeof text, "will not be able to run: %s", why);
     if (before->schedule != NULL && check_schedule_can_start(before, index, old_why) == NL_OK) {
-        return impact->mistake(impact->user, NL_RULE_BROKEN_DEPENDENT, NL_KIND_SCHEDULE,
+        // A schedule that waits for hosts to join or boot needs none now.
+        bool waits = nl_schedule_is_trigger(after->schedule) && after->hosts.n == 0 &&
+                     after->hosts.error == nullptr;
+        return impact->mistake(impact->user, NL_RULE_BROKEN_DEPENDENT,
+                               waits ? NL_MISTAKE_MINOR : NL_MISTAKE_HARMFUL, NL_KIND_SCHEDULE,
                                after->schedule->name, text, "change or remove that schedule");
     }
     if (!changed) {
@@ -305,7 +317,8 @@ static int warn_of_schedule_rules(const struct nl_impact *impact, const struct v
     int other = nl_rollout_of_schedule(after->state, after->schedule, NULL, 0, &has);
     if (rv == NL_OK && other == NL_OK && has.made.plan.n_steps == 0) {
         rv = warn_of_lost_rules(impact, NL_KIND_SCHEDULE, after->schedule->name,
-                                before->schedule->plan, &had.made.plan, &has.made.plan);
+                                before->schedule->plan, &had.made.plan, &has.made.plan,
+                                after->hosts.n);
     }
     nl_rollout_close(&had);
     nl_rollout_close(&has);
@@ -333,8 +346,8 @@ static int warn_of_kept_time(const struct nl_impact *impact, const Record *old, 
     nl_text_time(time, now->schedule->at_ms);
     snprintf(text, sizeof text,
              "keeps its time, %s, because a new time zone does not move a one-time schedule", time);
-    return impact->mistake(impact->user, NL_RULE_NO_EFFECT, NL_KIND_SCHEDULE, now->name, text,
-                           "to move it, also set --at (the field at_ms)");
+    return impact->mistake(impact->user, NL_RULE_NO_EFFECT, NL_MISTAKE_HARMFUL, NL_KIND_SCHEDULE,
+                           now->name, text, "to move it, also set --at (the field at_ms)");
 }
 
 // Reports if the schedule's owner still lacks permission after the changes. For example, restoring
@@ -435,7 +448,8 @@ static int report_verify_without_secrets(const struct nl_impact *impact, enum nl
         reads_them = reads_them || strstr(verify->argv[i], "NODELINK_SECRETS") != NULL;
     }
     if (reads_them) {
-        return impact->mistake(impact->user, NL_RULE_MISSING_SECRETS, kind, name, LACKS, fix);
+        return impact->mistake(impact->user, NL_RULE_MISSING_SECRETS, NL_MISTAKE_HARMFUL, kind,
+                               name, LACKS, fix);
     }
     snprintf(text, sizeof text, "%s; if it needs them, %s", LACKS, fix);
     return impact->note(impact->user, true, kind, name, text);
@@ -457,30 +471,44 @@ static int report_secrets(const struct nl_impact *impact, enum nl_kind kind, con
     }
     get_specs_with_secrets(impact->before, kind, name, before);
     get_specs_with_secrets(impact->after, kind, name, after);
-    if (verify_lacks_secrets(after) && !verify_lacks_secrets(before)) {
-        return report_verify_without_secrets(impact, kind, name, after[VERIFY]);
-    }
     for (size_t i = 0; i < SPECS && lost.n == 0; i++) {
         for (size_t k = 0; k < count_secrets(before[i]); k++) {
             char *secret = before[i]->secrets->names[k];
-            // A removed health check takes only its copy of the command's secrets with it.
-            if (!has_secret(after[i] != NULL ? after[i] : after[COMMAND], secret)) {
+            // A health check can lose its copy, while the command keeps the secret.
+            if (!has_secret(after[i], secret) && !has_secret(after[COMMAND], secret)) {
                 add_name(&lost, secret);
             }
         }
     }
     if (lost.n == 0) {
-        return NL_OK;
+        return verify_lacks_secrets(after) && !verify_lacks_secrets(before)
+                   ? report_verify_without_secrets(impact, kind, name, after[VERIFY])
+                   : NL_OK;
     }
     snprintf(text, sizeof text,
              "will lose its stored secrets: %s; applying the old files will not restore them",
              join_names(&lost, list));
-    if (after[COMMAND] == NULL) {  // it is removed, or runs a saved job from now on
+    bool is_removed = kind == NL_KIND_JOB ? nl_state_job(impact->after, name) == nullptr
+                                          : nl_state_schedule(impact->after, name) == nullptr;
+    if (is_removed) {
         return impact->note(impact->user, true, kind, name, text);
     }
-    return impact->mistake(impact->user, NL_RULE_LOST_SECRETS, kind, name, text,
-                           "to keep them, give --secret again, or keep the field secrets as "
-                           "nodelink export prints it");
+    return impact->mistake(
+        impact->user, NL_RULE_LOST_SECRETS, NL_MISTAKE_HARMFUL, kind, name, text,
+        kind == NL_KIND_JOB
+            ? "give --secret again, or delete them with nodelink job edit --unset secrets"
+            : "give --secret again, or delete them with nodelink schedule edit --unset "
+              "spec.secrets");
+}
+
+bool nl_change_replaces_secrets(const struct nl_state *state, const Nodelink__V1__ConfigChange *c) {
+    const Spec *specs[SPECS] = {};
+    if (c->job != nullptr) {
+        get_specs_with_secrets(state, NL_KIND_JOB, c->job->job->name, specs);
+    } else if (c->schedule != nullptr) {
+        get_specs_with_secrets(state, NL_KIND_SCHEDULE, c->schedule->schedule->name, specs);
+    }
+    return count_secrets(specs[COMMAND]) > 0;
 }
 
 int nl_impact_on_secrets(const struct nl_impact *impact, const Nodelink__V1__ConfigChange *c) {

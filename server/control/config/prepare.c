@@ -15,6 +15,7 @@
 #include "common/proto/stored_input.h"
 #include "server/control/authorize.h"
 #include "server/control/config/restrictions.h"
+#include "server/control/mistakes.h"
 #include "server/control/runs.h"
 #include "server/control/stamp.h"
 #include "server/control/submit.h"
@@ -186,6 +187,16 @@ static bool keep_script(Spec *spec, const Spec *old, bool of_job, struct nl_prob
     return true;
 }
 
+bool nl_spec_inherits_secrets(const Spec *spec, const Spec *old, const ProtobufCMessage *request,
+                              const struct nl_prepared *prepared) {
+    struct nl_mistakes rules = {.silenced =
+                                    prepared->silenced | nl_control_silenced_rules(request)};
+    silence_rules_of_spec(spec, &rules);
+    return spec->secrets == nullptr && old != nullptr && old->secrets != nullptr &&
+           spec->job[0] == '\0' && old->job[0] == '\0' && nl_spec_same_command(spec, old) &&
+           (rules.silenced & NL_RULE_BIT(NL_RULE_LOST_SECRETS)) == 0;
+}
+
 bool nl_spec_keep_hidden(Spec *spec, const Spec *old, struct nl_problem *problem) {
     return keep_script(spec, old, false, problem) && keep_secrets(spec, old, false, problem);
 }
@@ -203,7 +214,9 @@ static void copy_job(const Nodelink__V1__JobSet *job, struct nl_plan_copy *ret) 
 // Replaces the job's command and rules with copies in `room` that have the stored secrets and
 // uploaded script.
 static bool keep_job_secrets(Nodelink__V1__JobSet *job, const Nodelink__V1__JobSet *stored,
-                             struct nl_plan_copy *room, struct nl_problem *problem) {
+                             const ProtobufCMessage *request, struct nl_plan_copy *room,
+                             struct nl_prepared *ret) {
+    struct nl_problem *problem = &ret->problem;
     struct nl_plan_copy now, old;
     // The secrets of verify are encrypted for the settings that it inherits.
     copy_job(job, &now);
@@ -216,8 +229,19 @@ static bool keep_job_secrets(Nodelink__V1__JobSet *job, const Nodelink__V1__JobS
     room->plan.spec = job->rollout != NULL ? job->rollout->spec : NULL;
     job->spec = &room->spec;
     job->rollout = job->rollout != NULL ? &room->plan : NULL;
-    if (!keep_script(job->spec, old.plan.spec, true, problem) ||
-        !keep_secrets(job->spec, old.plan.spec, true, problem) ||
+    if (!keep_script(job->spec, old.plan.spec, true, problem)) {
+        return false;
+    }
+    if (nl_spec_inherits_secrets(job->spec, old.plan.spec, request, ret)) {
+        job->spec->secrets = old.spec.secrets;
+        job->spec->cmd = old.spec.cmd;
+    }
+    if (job->spec->secrets != nullptr && job->spec->secrets == old.spec.secrets &&
+        now.plan.verify != nullptr &&
+        nl_spec_inherits_secrets(&now.verify, old.plan.verify, request, ret)) {
+        now.verify.secrets = old.verify.secrets;
+    }
+    if (!keep_secrets(job->spec, old.plan.spec, true, problem) ||
         !keep_secrets(&now.verify, old.plan.verify, true, problem)) {
         return false;
     }
@@ -368,7 +392,7 @@ static bool prepare_job(const struct nl_state *state, const struct nl_who *who,
                                   "not allowed: upload %s belongs to another user",
                                   job.spec->upload);
         }
-        bool kept = keep_job_secrets(&job, old, &room, &ret->problem);
+        bool kept = keep_job_secrets(&job, old, &request->base, &room, ret);
         if (kept && nl_job_has_steps(&job)) {
             // In a sequence of changes, problems.c checks the steps after the last change.
             kept = describe_steps(ret->host_sets == NULL ? state : NULL, &job, job.spec, steps_text,

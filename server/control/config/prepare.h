@@ -31,6 +31,7 @@ void nl_problem_fail(const struct nl_control_op *op, const struct nl_problem *pr
 struct nl_prepared {
     Nodelink__V1__Command *command;  // owned; NULL: there is nothing to change
     struct nl_problem problem;
+    uint64_t silenced;  // input: the rules that are off for a whole sequence of changes
     // The remaining fields are used only for schedules.
     char role[NL_STATE_ACCESS_NAME_MAX + 1];  // the caller's role that allows the change
     bool no_agents;
@@ -75,8 +76,8 @@ void nl_silence_rules_of_object(const struct nl_state *state, enum nl_kind kind,
 void nl_silence_rules_of_change(const Nodelink__V1__ConfigChange *change,
                                 struct nl_mistakes *found);
 
-// Finds the likely mistakes of the group, job or schedule that the command would store. In strict
-// mode, returns false and sets *problem if the stored object does not have them already.
+// Finds the likely mistakes of the group, job or schedule that the command would store. Returns
+// false and sets *problem if one of them is refused, unless the stored object has it already.
 bool nl_check_for_mistakes(const struct nl_state *state, const Nodelink__V1__Command *command,
                            bool strict, struct nl_mistakes *found, struct nl_problem *problem);
 
@@ -86,6 +87,10 @@ void nl_add_schedule_conflict(const Nodelink__V1__JobSet *job, const char *sched
 
 bool nl_is_admin(const struct nl_state *state, const struct nl_who *who, const char **ret_role);
 
+// Returns whether `spec`, a command of `request`, gets the secrets of the stored command `old`
+// although it does not name them. `old` may be NULL.
+bool nl_spec_inherits_secrets(const Nodelink__V1__TaskSpec *spec, const Nodelink__V1__TaskSpec *old,
+                              const ProtobufCMessage *request, const struct nl_prepared *prepared);
 // An object's definition names its secrets and its uploaded script, but does not contain them. This
 // function copies them into `spec` from the stored spec `old`, which may be NULL. `spec` then
 // borrows from `old`.

@@ -511,10 +511,13 @@ static bool may_read_job(const struct setting *s) {
            set_permission_denied(s, &(struct nl_wish){.verb = "run"}, why);
 }
 
+// A non-administrator who takes over a schedule must not gain access to its script or secrets.
+static bool may_keep_hidden(const struct setting *s) {
+    return keeps_owner(s) || (s->old != NULL && nl_is_admin(s->state, s->caller, NULL));
+}
+
 static bool complete_schedule(struct setting *s) {
-    // A non-administrator who takes over a schedule must not gain access to its stored script.
-    bool keeps = keeps_owner(s) || (s->old != NULL && nl_is_admin(s->state, s->caller, NULL));
-    const Nodelink__V1__Schedule *old = keeps ? s->old->schedule : NULL;
+    const Nodelink__V1__Schedule *old = may_keep_hidden(s) ? s->old->schedule : NULL;
     s->schedule = *s->request->schedule;
     nl_plan_copy(s->schedule.plan, &s->asked);
     if (s->asked.plan.what[0] == '\0') {
@@ -714,6 +717,34 @@ static bool prepare_schedule_command(struct setting *s) {
     return only_rotates_secrets(s) ? prepare_secret_rotation(s) : prepare_definition(s);
 }
 
+// A shallow copy of a request.
+struct amended_request {
+    Nodelink__V1__SetScheduleRequest request;
+    Nodelink__V1__Schedule schedule;
+    struct nl_plan_copy plan;
+    Nodelink__V1__Secrets names;
+};
+
+// If the request omits the secrets of an unchanged command, replaces it with a copy in `room` that
+// names them, as an export does.
+static void name_inherited_secrets(struct setting *s, struct amended_request *room) {
+    const Nodelink__V1__Schedule *schedule = s->request->schedule;
+    if (s->old == nullptr || !may_keep_hidden(s) ||
+        !nl_spec_inherits_secrets(schedule->plan->spec, s->old->schedule->plan->spec,
+                                  &s->request->base, s->ret)) {
+        return;
+    }
+    room->names = *s->old->schedule->plan->spec->secrets;
+    room->names.sealed = (ProtobufCBinaryData){};
+    nl_plan_copy(schedule->plan, &room->plan);
+    room->plan.spec.secrets = &room->names;
+    room->schedule = *schedule;
+    room->schedule.plan = &room->plan.plan;
+    room->request = *s->request;
+    room->request.schedule = &room->schedule;
+    s->request = &room->request;
+}
+
 bool nl_prepare_schedule(const struct nl_state *state, const struct nl_who *who, uint64_t now_ms,
                          const Nodelink__V1__SetScheduleRequest *request, struct nl_prepared *ret) {
     const Nodelink__V1__Schedule *schedule = request->schedule;
@@ -731,7 +762,12 @@ bool nl_prepare_schedule(const struct nl_state *state, const struct nl_who *who,
                         .old = nl_state_schedule(state, schedule->name),
                         .ret = ret,
                         .problem = &ret->problem};
-    bool ok = choose_owner(&s) && prepare_schedule_command(&s) &&
+    struct amended_request room;
+    if (!choose_owner(&s)) {
+        return false;
+    }
+    name_inherited_secrets(&s, &room);
+    bool ok = prepare_schedule_command(&s) &&
               (s.old == NULL || nl_plan_rules_kept(s.old->schedule->plan, schedule->plan,
                                                    request->client_version, &ret->problem));
     nl_rollout_close(&s.rollout);

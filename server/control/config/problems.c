@@ -48,8 +48,7 @@ struct nl_trial {
     enum phase phase;
     Change *const *changes;  // borrowed from the request
     size_t n_changes;
-    // For a request that sets one object. It takes effect even if it breaks other objects.
-    bool is_edit;
+    bool is_edit;  // the request sets one object; edit.c refuses it for the mistakes in `found`
     Change edit, *edit_list;
     uint32_t change;  // index of the change that is being tested
     // The last record of each kind that was examined, from which the next step continues. These
@@ -185,12 +184,13 @@ static uint32_t find_change_index(const struct nl_trial *t, enum nl_kind kind, c
 // A likely mistake that shows in the effect of the changes on one object.
 struct finding {
     enum nl_mistake_rule rule;
+    enum nl_mistake_level level;
     enum nl_kind kind;
     const char *name, *text, *fix;
 };
 
-// Adds the warning, which is an error in strict mode. If its rule is off, a note remains, because
-// the effect is still worth knowing.
+// Adds the mistake as a warning or an error. If its rule is off, a note remains, because the effect
+// is still worth knowing.
 static int add_mistake(struct nl_trial *t, uint32_t change, const struct finding *f) {
     struct nl_mistakes found = {.silenced = t->found.silenced};
     struct nl_problem problem;
@@ -201,7 +201,7 @@ static int add_mistake(struct nl_trial *t, uint32_t change, const struct finding
     }
     // No other object may prevent an administrator from changing permissions.
     if (!t->changes_access || find_change_index(t, f->kind, f->name) != NO_CHANGE) {
-        nl_mistakes_add(&found, f->rule, NL_MISTAKE_HARMFUL, "", f->text, f->fix);
+        nl_mistakes_add(&found, f->rule, f->level, "", f->text, f->fix);
     }
     if (found.count == 0) {
         nl_problem_set(&problem, NL_RPC_OK, NULL, "%s; %s", f->text, f->fix);
@@ -210,7 +210,7 @@ static int add_mistake(struct nl_trial *t, uint32_t change, const struct finding
     nl_mistake_format(&found.items[0], line);
     enum nl_rpc_code code = NL_RPC_OK;
     if (t->is_edit) {
-        nl_mistakes_add(&t->found, f->rule, NL_MISTAKE_HARMFUL, "", f->text, f->fix);
+        nl_mistakes_add(&t->found, f->rule, f->level, "", f->text, f->fix);
     } else if (nl_mistakes_refusal(&found, t->strict, line)) {
         code = NL_RPC_INVALID_ARGUMENT;
     }
@@ -218,23 +218,24 @@ static int add_mistake(struct nl_trial *t, uint32_t change, const struct finding
     return add_problem(t, change, &problem);
 }
 
-static int record_mistake(void *user, enum nl_mistake_rule rule, enum nl_kind kind,
-                          const char *name, const char *text, const char *fix) {
+static int record_mistake(void *user, enum nl_mistake_rule rule, enum nl_mistake_level level,
+                          enum nl_kind kind, const char *name, const char *text, const char *fix) {
     char whole[NL_IMPACT_TEXT_SIZE];
     nl_text_format(whole, sizeof whole, "%s %s %s", NL_KIND_INFO[kind].name, name, text);
-    return add_mistake(user, NO_CHANGE, &(struct finding){rule, kind, name, whole, fix});
+    return add_mistake(user, NO_CHANGE, &(struct finding){rule, level, kind, name, whole, fix});
 }
 
-// Reports that a change breaks this object. With `is_error`, a sequence of changes is always
-// refused, because it can fix the object too.
+// Reports that a change breaks this object. With `is_error`, not even `no_warn` lets a sequence of
+// changes do that, because the sequence can fix the object too.
 static int add_broken(struct nl_trial *t, uint32_t change, enum nl_kind kind, const char *name,
                       const char *text, bool is_error) {
     char fix[64];
     struct nl_problem problem;
     snprintf(fix, sizeof fix, "change or remove that %s too", NL_KIND_INFO[kind].name);
     if (t->is_edit || !is_error) {
-        return add_mistake(t, change,
-                           &(struct finding){NL_RULE_BROKEN_DEPENDENT, kind, name, text, fix});
+        return add_mistake(
+            t, change,
+            &(struct finding){NL_RULE_BROKEN_DEPENDENT, NL_MISTAKE_HARMFUL, kind, name, text, fix});
     }
     nl_problem_set(&problem, NL_RPC_FAILED_PRECONDITION, NULL, "%s; %s", text, fix);
     return add_problem(t, change, &problem);
@@ -349,8 +350,8 @@ static int check_exclusions(struct nl_trial *t, const Change *c,
     const char *method = NULL;
     bool strict =
         t->strict || nl_control_is_strict(t->op->control->server, nl_change_request(c, &method));
-    if (t->is_edit || (t->applies && !strict)) {
-        return NL_OK;  // the warning is in the edit's report, or was in the list of problems
+    if (t->is_edit) {
+        return NL_OK;  // edit.c checks it
     }
     const struct nl_exclusion_check check = {
         .state = t->state, .who = &t->op->who, .index = t->index, .brief = t->n >= PROBLEMS_MAX};
@@ -369,7 +370,8 @@ static int check_exclusions(struct nl_trial *t, const Change *c,
 }
 
 static int try_change(struct nl_trial *t, const Change *c) {
-    struct nl_prepared prepared = {.host_sets = &t->impact.hosts_after};
+    struct nl_prepared prepared = {.host_sets = &t->impact.hosts_after,
+                                   .silenced = t->found.silenced};
     struct nl_outcome outcome = {.code = NL_OUTCOME_NOTHING};
     int rv = NL_OK;
     bool ok = prepare_change(t, c, &prepared);
@@ -377,10 +379,10 @@ static int try_change(struct nl_trial *t, const Change *c) {
         nl_prepared_close(&prepared);
         return 1;
     }
-    if (ok && prepared.command != NULL && t->op->control->server->settings->strict) {
-        ok = nl_check_for_mistakes(t->state, prepared.command, true,
-                                   &(struct nl_mistakes){.silenced = t->found.silenced},
-                                   &prepared.problem);
+    if (ok && prepared.command != NULL && !t->is_edit) {
+        ok = nl_check_for_mistakes(
+            t->state, prepared.command, t->op->control->server->settings->strict,
+            &(struct nl_mistakes){.silenced = t->found.silenced}, &prepared.problem);
     }
     if (ok && prepared.command != NULL) {
         rv = check_exclusions(t, c, prepared.command);
@@ -403,7 +405,7 @@ static int try_change(struct nl_trial *t, const Change *c) {
         t->phase = t->is_too_large ? DONE : t->phase;
         ok = rv == NL_OK;
     }
-    if (ok && prepared.command != NULL && t->with_effects) {
+    if (ok && prepared.command != NULL && (t->with_effects || t->applies)) {
         rv = nl_impact_on_secrets(&t->impact, c);
     }
     if (!ok && t->is_edit) {
@@ -504,7 +506,6 @@ static int check_steps(struct nl_trial *t, const Nodelink__V1__JobSet *job) {
     return add_problem(t, change, &problem);
 }
 
-// This is only a warning, because released versions accept such a change.
 static int check_scheduled_steps(struct nl_trial *t, const Record *record) {
     const Nodelink__V1__JobSet *job = nl_state_job(t->state, record->schedule->plan->spec->job);
     uint32_t change = nl_job_has_steps(job) ? find_change_of_steps(t, job) : NO_CHANGE;
@@ -779,8 +780,12 @@ static void run_trial_slice(struct nl_control_op *op, Nodelink__V1__ReplyHeader 
         while (first->code == NL_RPC_OK) {
             first++;
         }
+        char change[32] = "";
+        if (first->change != NO_CHANGE) {
+            snprintf(change, sizeof change, "change %u: ", first->change + 1);
+        }
         nl_control_fail(op->call, t->is_too_large ? NL_RPC_INVALID_ARGUMENT : NL_RPC_ABORTED,
-                        "failed: change %u: %s", first->change + 1, first->text);
+                        "failed: %s%s", change, first->text);
     } else if (done) {
         reply_problems(op, header);
     } else if (t->phase != DONE && nl_clock_mono_ms() >= t->deadline_ms) {
@@ -836,7 +841,14 @@ struct nl_trial *nl_trial_of_edit(struct nl_control_op *op) {
 
 int nl_trial_continue(struct nl_trial *t) {
     int rv = work_for_one_turn(t);
-    return rv != NL_OK ? rv : t->index != NULL && nl_clock_mono_ms() < t->deadline_ms;
+    if (rv != NL_OK || t->index == nullptr) {
+        return rv;
+    }
+    // A slow check must not prevent an edit, so the edit continues without it. Only the deletion of
+    // secrets cannot be undone, and the change itself shows that.
+    return nl_clock_mono_ms() < t->deadline_ms ||
+           (t->phase <= CHANGES && (t->found.silenced & NL_RULE_BIT(NL_RULE_LOST_SECRETS)) == 0 &&
+            nl_change_replaces_secrets(t->live, &t->edit));
 }
 
 const struct nl_mistakes *nl_trial_mistakes(const struct nl_trial *t) {
