@@ -109,7 +109,7 @@ class Operator:
 
     def save_schedule(self, hosts: typing.Sequence[str]) -> None:
         """The schedule has no health check, and only the operator fires it."""
-        self.ask("schedule", "add", "restart", ",".join(hosts) or "role=web", "--lock", "web",
+        self.ask("schedule", "set", "restart", ",".join(hosts) or "role=web", "--lock", "web",
                  "--cron", DISTANT_CRON, *self.rollout, "--", f"{self.site.folder}/restart")
 
     def recent_runs(self) -> list[dict[str, typing.Any]]:

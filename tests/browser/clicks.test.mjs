@@ -45,7 +45,7 @@ for (const width of [1280, 390]) {
 }
 
 test("a click is ignored if another row has just moved under the pointer", async () => {
-  const add = (name, every) => nl(["schedule", "add", name, "a1", "--every", every, "--", "true"]);
+  const add = (name, every) => nl(["schedule", "set", name, "a1", "--every", every, "--", "true"]);
   add("later", "48h");
   const page = await tab("#/schedules");
   const point = await middleOf(button(page, "Pause"));

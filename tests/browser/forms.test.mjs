@@ -160,7 +160,7 @@ test("inviting an existing user asks first", async () => {
   const invite = page.getByRole("dialog").getByRole("button", { name: "Invite" });
   await button(page, "Create the invitation").click();
   await invite.waitFor();
-  nl(["user", "add", "vera", "--role", "operator"]); // by somebody else
+  nl(["user", "set", "vera", "--role", "operator"]); // by somebody else
   await invite.click();
   await page.getByRole("alert").waitFor();
   assert.deepEqual(exported("users", "vera").roles, ["operator"]);

@@ -180,7 +180,7 @@ test("an on-call user stops a colleague's work, and is offered nothing more", as
 });
 
 test("an open tab follows a change of roles, and a refused command links to no task", async () => {
-  const give = (role) => nl(["user", "add", "rita", "--role", role]);
+  const give = (role) => nl(["user", "set", "rita", "--role", role]);
   give("operator");
   const token = nl(["token", "create", "--user", "rita"]);
   const page = await tab(`#/runs/${finished("a[1-2]", "--", "false")}`, { token });
@@ -278,7 +278,7 @@ test("a run's page does not poll, survives its node, and notices lost access", a
     const ofRun = asked.filter((path) => path.startsWith("/v1/runs/"));
     assert.deepEqual([...new Set(ofRun)], [`/v1/runs/${id}/events`]);
 
-    nl(["user", "add", "walt", "--role", "narrow"]);
+    nl(["user", "set", "walt", "--role", "narrow"]);
     await page.getByRole("alert").getByText(`no run ${id}`).waitFor();
     assert.equal(await page.locator(".group, .batch").count(), 0);
   } finally {

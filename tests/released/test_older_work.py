@@ -71,7 +71,7 @@ def test_schedules_keep_their_rollout_rules(old: pathlib.Path) -> None:
         return cluster.json("run", "show", run)["agents"]["failed"]
 
     sick = ["--batch", "1", "--verify", "false", "--verify-timeout", "200ms"]
-    paused = ["schedule", "add", "paused", "*", "--cron", DISTANT_CRON, "--job", "j", *sick]
+    paused = ["schedule", "set", "paused", "*", "--cron", DISTANT_CRON, "--job", "j", *sick]
     schedules = [{"name": name, "cron": DISTANT_CRON, "selection": "*", "spec": {name: value},
                   "batches": [1], "verify": {"cmd": "false"}, "verify_ms": 200}
                  for name, value in (("cmd", "true"), ("job", "j"))]

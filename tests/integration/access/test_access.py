@@ -263,7 +263,7 @@ def test_a_role_that_is_taken_away_ends_what_it_allowed(people):
     watch = control.WatchTask(stubs()["control"].WatchTaskRequest(task_id=long), timeout=None)
     next(watch)
     events = Api(people.cluster, "n1", people.tokens["mover"]).events(f"/v1/tasks/{long}/events")
-    people.do("user", "add", "mover", "--role", "web-ops")
+    people.do("user", "set", "mover", "--role", "web-ops")
     with pytest.raises(grpc.RpcError):
         next(e for e in watch if e.end)
     assert is_cut_off(events)
@@ -307,7 +307,7 @@ def test_the_audit_says_who_did_what(people):
     assert (lines[4]["verb"], lines[4]["command"]) == ("admin", "ListAccess")
     assert [a["agent"] for a in audit(people, "--user", "doer", "--agent", "a2")] == ["a2"]
     assert len(audit(people, "--user", "doer", "-n", "2")) == 2
-    people.do("user", "add", "doer", "--role", "viewer")
+    people.do("user", "set", "doer", "--role", "viewer")
     people.do("agent", "label", "a2", "rack=7")
     wanted = {("ChangeAccess doer", None), ("LabelAgent", "a2")}
     wait_for(wanted, lambda: wanted <= {(a.get("command"), a.get("agent")) for a in audit(people)})

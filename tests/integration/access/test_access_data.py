@@ -197,7 +197,7 @@ def test_a_fetched_file_needs_the_permission_to_fetch(people, tmp_path):
     assert people.nl("fetcher", "cp", f"a1:{tmp_path}/file", tmp_path / "copy").returncode == 0
     task = people.cluster.json("task", "list", "-n", "1")[0]["id"]
     assert b"only-for-root" in people.nl("getter", "task", "logs", task, text=False).stdout
-    people.do("user", "add", "fetcher", "--role", "viewer")
+    people.do("user", "set", "fetcher", "--role", "viewer")
     refused = people.nl("fetcher", "task", "logs", task)
     assert refused.stdout == "" and "role viewer lacks get" in refused.stderr, refused
 
@@ -301,7 +301,7 @@ def test_a_new_user_inherits_nothing_with_the_name(people):
     read = OUTPUT_ROUTES["WatchTask"]
     tasks = [submit(people, "ann", cmd="echo data", private_output=p) for p in (False, True)]
     # adding an existing name updates the same user
-    people.do("user", "add", "ann", "--role", "runner,watcher")
+    people.do("user", "set", "ann", "--role", "runner,watcher")
     assert all(read(people, "ann", task) for task in tasks)
     people.do("user", "remove", "ann")
     people.tokens["ann"] = people.user("ann", "runner")

@@ -97,7 +97,7 @@ def test_a_declared_label_gets_no_job_of_a_job_only_role(people):
 
 def test_a_schedule_leaves_out_a_host_with_a_declared_label(people):
     def fire(selector):
-        add = ["schedule", "add", "bobs", selector, "--every", "1h", "--job", "anywhere"]
+        add = ["schedule", "set", "bobs", selector, "--every", "1h", "--job", "anywhere"]
         assert people.nl("bob", *add).returncode == 0
         return people.nl("bob", "schedule", "run-now", "bobs")
 

@@ -217,7 +217,7 @@ CHANGES = {
     "token revoked": (revoke_token, None),
     "user removed": (lambda c: c.do("user", "remove", c.name), REMOVED),
     "name reused": (remove_and_add, REMOVED),
-    "user demoted": (lambda c: c.do("user", "add", c.name, "--role", "viewer"), FORBIDDEN),
+    "user demoted": (lambda c: c.do("user", "set", c.name, "--role", "viewer"), FORBIDDEN),
     "role narrowed": (lambda c: c.set_role("--", "true"), FORBIDDEN),
     "agent relabelled": (lambda c: c.do("agent", "label", "a2", "team=other"), FORBIDDEN),
 }
@@ -268,10 +268,10 @@ def test_a_demoted_user_cannot_resume_its_own_run(people, tmp_path):
     case = Case(people, tmp_path)
     run = case.nl("run", "a1,a2", "--batch", "1", "--pause", "ask", "-d", "--", "true")
     wait_for("its pause", lambda: people.cluster.json("run", "show", run)["state"] == "paused")
-    people.do("user", "add", case.name, "--role", "viewer")
+    people.do("user", "set", case.name, "--role", "viewer")
     refused = people.nl(case.name, "run", "resume", run)
     assert refused.returncode == 1 and "no longer allowed" in refused.stderr, refused
-    people.do("user", "add", case.name, "--role", case.name)
+    people.do("user", "set", case.name, "--role", case.name)
     case.nl("run", "resume", run)
     case.run_reason(run)
     assert people.cluster.json("run", "show", run)["state"] == "completed"
@@ -279,7 +279,7 @@ def test_a_demoted_user_cannot_resume_its_own_run(people, tmp_path):
 
 def test_the_schedule_of_a_removed_user_stays_stopped_until_it_is_taken_over(people, tmp_path):
     case = Case(people, tmp_path)
-    add = ["schedule", "add", case.name, "a2", "--every", "1s", "--", case.command]
+    add = ["schedule", "set", case.name, "a2", "--every", "1s", "--", case.command]
     case.nl(*add)
     wait_for("its first run", case.evidence.exists)
     removed = json.loads(people.do("user", "remove", case.name, "-o", "json"))

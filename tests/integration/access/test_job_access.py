@@ -76,7 +76,8 @@ def test_a_schedule_stops_when_its_job_moves_to_another_team(c: Cluster) -> None
     dev = login(c, "dev")
     do(c, "job", "set", "moving", "--on", "env=stage", "--", "true")
     apply(c, {"schedules": [dict(HOURLY, spec={"job": "moving"})]}, **dev)
-    do(c, "job", "set", "moving", "--on", "env=prod", "--env", f"DSN={VALUE}", "--", "true")
+    do(c, "job", "set", "moving", "--on", "env=prod", "--env", f"DSN={VALUE}",
+       "--no-warn", "broken-dependent", "--", "true")
     assert "no run was started" in c.nl("schedule", "run-now", "s", **dev).stderr
     assert VALUE not in do(c, "export", **dev)
     do(c, "schedule", "remove", "s")

@@ -82,7 +82,9 @@ def test_edits_keep_or_name_the_secrets(c: Cluster) -> None:
     assert do(c, "job", "run", "j") == "one"
     assert "job edit --secret" in told(c, "job", "edit", "j", "--", "id", code=1)
     assert "job edit j --secret" in told(c, "schedule", "edit", "s", *SECRET, input="x", code=2)
-    said = told(c, "job", "edit", "j", "--on", "a*", "--verify", f"test -s {DB}")
+    widen = ["job", "edit", "j", "--on", "a*", "--verify", f"test -s {DB}"]
+    assert "verify command gets no copy" in told(c, *widen, code=1)
+    said = told(c, *widen, "--no-warn", "missing-secrets")
     assert said.count("cannot decrypt its secrets: a2") == 1
     assert "verify command gets no copy" in said
     assert c.json("job", "show", "j")["hosts_without_secrets"] == ["a2"]
@@ -159,15 +161,20 @@ def test_lost_implied_rules_are_reported_once(c: Cluster) -> None:
     job = {"name": "j", "cmd": "true", "selection": "a*"}
     apply(c, {"jobs": [job | {"before": {"cmd": "true", "agent": "a1"}}]})
     do(c, "schedule", "add", "of-job", "a1", *YEARLY, "--job", "j")
-    warnings = json.loads(send(c, {"jobs": [job]}, "--dry-run", "-o", "json").stdout)["warnings"]
+    assert refused(c, {"jobs": [job]}).count("[lost-limit]") == 2
+    assert "[lost-limit]" in told(c, "job", "edit", "j", "--unset", "before", code=1)
+    assert Api(c, "n1").ask("PUT", "/v1/jobs/j", job).status == 400
+    meant = ["--no-warn", "lost-limit", "--dry-run"]
+    warnings = json.loads(send(c, {"jobs": [job]}, *meant, "-o", "json").stdout)["warnings"]
     assert len(warnings) == 2 and stop in warnings[0] and batch in warnings[1]
-    notes = [f"Warning: {text}" for text in warnings]
-    assert c.json("job", "edit", "j", "--unset", "before", "--dry-run")["notes"] == notes
+    notes = [f"Note: {text}" for text in warnings]
+    assert c.json("job", "edit", "j", "--unset", "before", *meant)["notes"] == notes
     kept = ["--unset", "before", "--batch", "1", "--stop-after", "1", "--dry-run"]
     assert c.json("job", "edit", "j", *kept)["notes"] == []
-    assert Api(c, "n1").ask("PUT", "/v1/jobs/j", job).json()["notes"] == notes
+    reply = Api(c, "n1").ask("PUT", "/v1/jobs/j", job | {"no_warn": ["lost-limit"]})
+    assert reply.json()["notes"] == notes
 
-    add = ["schedule", "add", "s", "a*", *YEARLY]
+    add = ["schedule", "set", "s", "a*", *YEARLY]
     do(c, *add, "--verify", "true", "--", "true")
     said = told(c, *add, "--", "true")
     assert said.count(f"schedule s {stop}") == 1 and batch not in said
@@ -192,7 +199,7 @@ def test_a_changed_step_names_the_job_that_breaks(c: Cluster) -> None:
     assert "job all would fail: step step needs the parameter v" in refused(c, {"jobs": [changed]})
     assert "no job has that name" in refused(c, {"jobs": [outer]}, "--prune")
     assert "no job has that name" in refused(c, {"jobs": [outer | {"steps": ["other"]}]})
-    said = told(c, "job", "edit", "step", "-p", "v", "--dry-run", "--", f"echo {V}")
+    said = told(c, "job", "edit", "step", "-p", "v", "--dry-run", "--", f"echo {V}", code=1)
     assert said.count("job all would fail") == 1
     apply(c, {"jobs": [outer | with_v, changed]})
-    assert "job all would fail" in told(c, "job", "remove", "step")
+    assert "job all would fail" in told(c, "job", "remove", "step", code=1)

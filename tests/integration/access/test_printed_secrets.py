@@ -212,7 +212,7 @@ def test_a_former_administrator_stops_getting_it(people, secret, tmp_path):
     follower = follow(people, "former", task, tmp_path / "seen")
     try:
         wait_for("the output", lambda: secret.text in (tmp_path / "seen").read_text())
-        people.do("user", "add", "former", "--role", "viewer")
+        people.do("user", "set", "former", "--role", "viewer")
         wait_for("the notice", lambda: WITHHELD in (tmp_path / "seen").read_text())
     finally:
         (tmp_path / "go").touch()

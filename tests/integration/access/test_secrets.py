@@ -157,7 +157,7 @@ def test_several_agents_each_have_it(shared, value):
 def test_a_schedule_has_it_each_time(shared, value, tmp_path):
     text, path = value
     out = tmp_path / "out"
-    args = ["schedule", "add", "nightly", "a[1-2]", "--every", "1s", "--secret", f"pw={path}"]
+    args = ["schedule", "set", "nightly", "a[1-2]", "--every", "1s", "--secret", f"pw={path}"]
     r = shared.nl(*args, "--", f'cat "$NODELINK_SECRETS/pw" >> {out}')
     assert r.returncode == 0, r.stderr
     wait_for("two runs", lambda: out.exists() and out.read_text().count(text + "\n") >= 4)

@@ -95,7 +95,7 @@ class Team:
     def schedule(self, user, selector, *flags):
         name = new_id("s")
         command = [] if "--job" in flags else ["--", "true"]
-        self.do(user, "schedule", "add", name, selector, *YEARLY, *flags, *command)
+        self.do(user, "schedule", "set", name, selector, *YEARLY, *flags, *command)
         return name
 
     def add_db_host(self, name):
@@ -359,7 +359,7 @@ def test_a_removed_user_leaves_no_lock_and_a_schedule_for_the_team(t):
     assert health["state"] == "failing" and "owner was removed" in health["reason"]
     assert "was removed" in t.refused("mate", "schedule", "run-now", name)
     t.refused("web", "schedule", "add", name, "a3", *YEARLY, "--", "true")
-    t.do("mate", "schedule", "add", name, "role=db", *YEARLY, "--", "true")
+    t.do("mate", "schedule", "set", name, "role=db", *YEARLY, "--", "true")
     assert t.api("mate").get(f"/v1/schedules/{name}").json()["submitted_by"] == "mate"
     assert t.api("mate").get(f"/v1/schedules/{name}").json()["health"]["state"] != "failing"
 
@@ -373,7 +373,7 @@ def test_the_lock_of_a_job_is_reserved_for_its_team(t):
 
 
 def test_a_stored_schedule_keeps_a_lock_that_a_job_reserves(t):
-    add = ["schedule", "add", "dump", "a3", *YEARLY, "--lock"]
+    add = ["schedule", "set", "dump", "a3", *YEARLY, "--lock"]
     t.do("web", *add, "shared", "--", "false")
     t.do("admin", "job", "set", "release", "--on", "role=db", "--lock", "shared", "--", "true")
     run = t.do("web", "schedule", "run-now", "dump")

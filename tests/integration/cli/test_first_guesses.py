@@ -58,7 +58,7 @@ def test_schedules_and_deadlines_take_a_time_of_day(cluster: Cluster) -> None:
         today = datetime.datetime.now(zone).replace(hour=hour, minute=0, second=0, microsecond=0)
         return int((today + datetime.timedelta(days=days)).timestamp()) * 1000
 
-    add = ["schedule", "add", "once", "a1", "-o", "json", "--at"]
+    add = ["schedule", "set", "once", "a1", "-o", "json", "--at"]
     assert json.loads(ok(cluster, *add, "23:00", "--", "id", env=env).stdout)["next_ms"] == [
         moment(23)]
     ok(cluster, "schedule", "edit", "once", "--at", "06:00", "--timezone", zone.key,
@@ -83,7 +83,7 @@ def test_a_period_that_ends_before_it_starts_is_reported(cluster: Cluster) -> No
 
 def test_a_value_that_is_not_utf8_is_refused(cluster: Cluster) -> None:
     latin1 = os.fsdecode(b"caf\xe9")
-    yearly = ["schedule", "add", "latin1", "a1", "--cron", "@yearly", "--job", "deploy"]
+    yearly = ["schedule", "set", "latin1", "a1", "--cron", "@yearly", "--job", "deploy"]
     for command in (["job", "run", "deploy", "a1", "env=test", f"version={latin1}"],
                     [*yearly, "--param", "env=test", "--param", f"version={latin1}"],
                     ["agent", "label", "a1", f"site={latin1}"],

@@ -235,14 +235,16 @@ def test_a_new_time_zone_does_not_move_a_one_time_schedule_silently(full):
     at = ["--at", "2099-01-01T12:00:00"]
     do(full, "schedule", "add", "once", "a1", *at, "--timezone", "UTC+1", "--", "true")
     edit = ["schedule", "edit", "once"]
-    assert kept in do(full, *edit, "--timezone", "UTC+2").stderr
-    assert kept in full.json(*edit, "--set", "timezone=UTC+3")["notes"][0]
+    for flags in ["--timezone", "UTC+2"], ["--set", "timezone=UTC+3"]:
+        done = full.nl(*edit, *flags)
+        assert done.returncode == 1 and kept in done.stderr
     definition = full.json("schedule", "show", "once", "--definition")
     reply = Api(full, "n1").ask("PUT", "/v1/schedules/once", {**definition, "timezone": "UTC+4"})
-    assert kept in reply.json()["notes"][0]
+    assert kept in reply.json()["error"]["message"]
     del definition["revision"]
     config = json.dumps({"schedules": [{**definition, "timezone": "UTC+5"}]})
-    assert kept in do(full, "apply", "-f", "-", input=config).stderr
+    done = full.nl("apply", "-f", "-", input=config)
+    assert done.returncode == 2 and kept in done.stderr
     assert "keeps its time" not in do(full, *edit, "--timeout", "1m").stderr
     assert "keeps its time" not in do(full, *edit, "--timezone", "UTC+6", *at).stderr
     assert "2099-01-01T06:00:00Z" in do(full, "schedule", "show", "once").stdout

@@ -114,7 +114,8 @@ def test_schedules_that_can_no_longer_run(c: Cluster) -> None:
                         ({"jobs": [job | {"selection": "a2"}]}, "no agent matches"),
                         ({"roles": [role | {"labels": {"rack": "r1"}}]}, "no agent matches"),
                         ({"jobs": [job | {"batch_by": "rack"}]}, "agent a1 has no label 'rack'")]:
-        assert f"schedule s will not be able to run: {why}" in plan(c, config)[1]
+        said = f"schedule s will not be able to run: {why}"
+        assert said in (plan(c, config)[1] if "roles" in config else refused(c, config))
     assert plan(c, {"jobs": [job | {"selection": "own=yes"}]})[1] == ""
     assert plan(c, {"groups": [group | {"selection": "a2"}]})[1] == ""
 
@@ -129,7 +130,8 @@ def test_secrets(c: Cluster, tmp_path: pathlib.Path) -> None:
     assert plan(c, {"schedules": [schedule]})[1] == ""
     _, warnings = plan(c, {"schedules": [schedule | {"selection": "a*"}]})
     assert "schedule s will fail on hosts that cannot decrypt its secrets: a3;" in warnings
-    for schedules in [], [HOURLY]:
+    other = dict(HOURLY, spec={"cmd": "id", "no_warn": ["lost-secrets"]})
+    for schedules in [], [other]:
         _, warnings = plan(c, {"schedules": schedules, "targets": []}, "--prune")
         assert "schedule s will lose its stored secrets: pw;" in warnings
         assert "target t will lose its stored URL" in warnings
@@ -235,7 +237,7 @@ def test_the_schedule_of_a_single_sign_on_user_moves_to_a_new_cluster(
         sign_in(c, "ann")
         do(c, "user", "link", "ann", "--subject", "successor")
         assert "another identity" in refused(c, export, code=1)
-        do(c, "user", "add", "ann", "--role", "operator")
+        do(c, "user", "set", "ann", "--role", "operator")
         assert "another identity" in refused(c, export, code=1)
         do(c, "user", "link", "ann", "--subject", "ann")
         assert apply(c, export) == ["update schedule s"]

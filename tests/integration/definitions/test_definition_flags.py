@@ -16,7 +16,7 @@ from harness import DISTANT_CRON, Cluster
 from http_client import Api
 
 Fields = dict[str, Any]  # by path, such as "check.cmd"; "@" is the prefix of the command's fields
-CREATE = {"job": "set", "schedule": "add"}
+CREATE = {"job": "set", "schedule": "set"}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -217,7 +217,7 @@ def test_every_front_end_stores_the_same(
     expected = x.definition([*start, example])
     assert x.create([*start, example]) == expected
     undo = example.undo or " ".join(f"--unset {path}" for path in example.fields)
-    assert x.command("edit", undo) == x.definition(start)
+    assert x.command("edit", f"--no-warn lost-limit {undo}") == x.definition(start)
     assert x.command("edit", example.edit or example.flags) == expected
     for front_end in (x.yaml, x.http):
         x.delete()

@@ -39,7 +39,7 @@ def operator(c: Cluster, name: str) -> dict[str, Any]:
 
 
 def test_replacing_reports_each_changed_field(c: Cluster) -> None:
-    add = ["schedule", "add", "s", "a1", "--every", "1h", "--"]
+    add = ["schedule", "set", "s", "a1", "--every", "1h", "--"]
     assert told(c, *add, "id") == "Created schedule s.\n"
     assert told(c, *add, "id") == "The schedule s is unchanged.\n"
     do(c, "schedule", "pause", "s")
@@ -49,7 +49,7 @@ def test_replacing_reports_each_changed_field(c: Cluster) -> None:
     assert told(c, "role", "add", "r", "--verb", "run") == (
         "Created role r.\nIt applies to all hosts.\nIt allows all commands.\n")
     do(c, "user", "add", "Ann@x.org", "--role", "r,viewer")
-    assert changes(c, "user", "add", "ann@x.org", "--role", "r") == {"roles": ["r"]}
+    assert changes(c, "user", "set", "ann@x.org", "--role", "r") == {"roles": ["r"]}
     invite = ["user", "invite", "ann@x.org"]
     assert 'roles: ["r"] -> ["viewer"]' in told(c, *invite, "--role", "viewer")
     assert "roles" not in told(c, *invite)
@@ -57,7 +57,7 @@ def test_replacing_reports_each_changed_field(c: Cluster) -> None:
 
 def test_editing_never_gains_the_rights_of_the_owner(c: Cluster) -> None:
     ann, bob = operator(c, "ann"), operator(c, "bob")
-    add = ["schedule", "add", "s", "a1", "--every", "1h"]
+    add = ["schedule", "set", "s", "a1", "--every", "1h"]
     do(c, *add, "--", "true", **ann)
     assert "--owner" in told(c, *add, "--", "id", code=1, **bob)
     assert "--owner" in told(c, "schedule", "edit", "s", "--", "id", code=1, **bob)
@@ -87,7 +87,7 @@ def test_filters_ignore_the_case_of_an_address(c: Cluster) -> None:
 
 def test_an_uploaded_script_survives_edits(c: Cluster) -> None:
     script = "echo {}\n" + "# padding\n" * 20000
-    add = ["schedule", "add", "s", "a1", "--every", "1h", "--", "-"]
+    add = ["schedule", "set", "s", "a1", "--every", "1h", "--", "-"]
     do(c, *add, input=script.format("first"), **operator(c, "ann"))
     assert "owner" not in changes(c, *add, input=script.format("second"))
     assert changes(c, "schedule", "edit", "s", "--every", "2h") == {"every_ms": 7200000}
@@ -152,16 +152,19 @@ def test_a_new_kind_of_target_reports_the_secrets_that_it_deletes(c: Cluster) ->
 
 def test_unset_reports_that_a_secret_stays(c: Cluster) -> None:
     apply(c, {"targets": [WEBHOOK]})
-    assert "does not delete the stored key" in told(c, "notify", "edit", "t", "--unset", "key")
+    assert "does not delete the stored key" in told(c, "notify", "edit", "t", "--unset", "key",
+                                                    code=2)
 
 
-def test_job_edit_warns_about_what_it_breaks(c: Cluster) -> None:
+def test_job_edit_refuses_to_break_other_objects(c: Cluster) -> None:
     apply(c, {"jobs": [{"name": "j", "cmd": "true"}],
               "targets": [{"name": "t", "kind": "job", "job": "j", "selection": "a1"}],
               "schedules": [dict(HOURLY, name="s", spec={"job": "j"})]})
     assert "warning" not in told(c, "job", "edit", "j", "--about", "text")
-    assert "target t would fail" in told(c, "job", "edit", "j", "--lock", "l", "--dry-run")
-    assert "schedule s would fail" in told(c, "job", "edit", "j", "-p", "x", "--", "echo", "{x}")
+    assert "target t would fail" in told(c, "job", "edit", "j", "--lock", "l", "--dry-run", code=1)
+    said = told(c, "job", "edit", "j", "-p", "x", "--no-warn", "broken-dependent",
+                "--", "echo", "{x}")
+    assert "schedule s would fail" in said
 
 
 def test_a_parameter_loses_its_choices_only_on_request(c: Cluster) -> None:
@@ -326,7 +329,8 @@ def test_no_old_secret_stays_in_a_health_check(c: Cluster) -> None:
 
     files = c.json("export", "schedules")
     del files["schedules"][0]["spec"]["secrets"]
-    assert apply(c, files) == ["update schedule applied"]
+    assert apply(c, files) == []
+    assert apply(c, files, "--no-warn", "lost-secrets") == ["update schedule applied"]
     next_ms = record(c, "applied").next_ms
     do(c, "secret", "rotate", "db", "-", "--schedule", "applied", input="new")
     assert c.json("export", "schedules") == files and record(c, "applied").next_ms == next_ms
@@ -354,7 +358,7 @@ def test_losing_the_own_admin_permission_is_reported(c: Cluster) -> None:
     ann = login(c, "ann")
     assert "no longer" not in told(c, "user", "edit", "ann", "--role", "r,viewer", **ann)
     for args in (["user", "edit", "ann", "--role", "viewer"],
-                 ["user", "add", "ann", "--role", "viewer"],
+                 ["user", "set", "ann", "--role", "viewer"],
                  ["role", "edit", "r", "--verb", "view"], ["role", "add", "r", "--verb", "view"]):
         apply(c, config)
         assert "you no longer have the admin permission" in told(c, *args, **ann)
@@ -368,8 +372,8 @@ def test_schedule_edit_reports_flags_that_do_not_work_as_expected(c: Cluster) ->
                  ["--set", "spec.cmd=date", "--", "id", "-u"],
                  ["--batch", "1", "--set", "pause_ms=1000", "--set", "ask=true"]):
         assert "only one of" in told(c, *edit, *both, code=2), both
-    assert "use --owner USER" in told(c, *edit, "--unset", "owner")
-    assert "use --set paused=false" in told(c, *edit, "--unset", "paused")
+    assert "use --owner USER" in told(c, *edit, "--unset", "owner", code=2)
+    assert "use --set paused=false" in told(c, *edit, "--unset", "paused", code=2)
     moved = told(c, *edit, "--on", "a1,a2")
     assert "cannot decrypt its secrets: a2;" in moved
     assert "no copy" not in told(c, *edit, "--on", "a2", "--secret", "db=-", input="x")
@@ -394,7 +398,7 @@ def test_no_definition_ends_a_hold(tmp_path: pathlib.Path) -> None:
             body = HOURLY | new | {"name": f"http-{case}", "owner": ""}
             reply = Api(c, "n1").ask("PUT", f"/v1/schedules/http-{case}", body)
             assert reply.json()["notes"] == ["It stays on hold."]
-        do(c, "schedule", "add", "add", "a1", "--every", "2h", "--", "id")
+        do(c, "schedule", "set", "add", "a1", "--every", "2h", "--", "id")
         do(c, "schedule", "edit", "edit", "--every", "2h")
         assert {work["id"] for work in c.json("hold", "list")["held"]} == set(names)
         do(c, "hold", "release")

@@ -177,20 +177,20 @@ def test_a_schedule_takes_it_as_it_is_then(cluster):
     # A user whose role allows only a job cannot see other users' schedules. With the viewer role
     # too, the user sees them but may not change or run them.
     for roles, why in ("speaker,viewer", "not allowed: "), ("speaker", "no schedule is called"):
-        do(cluster, "user", "add", "ann", "--role", roles)
+        do(cluster, "user", "set", "ann", "--role", roles)
         # The CLI prints the node's error message unchanged.
         for verb in ("run-now", "pause", "resume", "remove"):
             done = ann(cluster, "schedule", verb, "often")
             assert done.returncode == 1 and why in done.stderr, done
-    do(cluster, "job", "remove", "tick")
+    do(cluster, "job", "remove", "tick", "--no-warn", "broken-dependent")
     done = cluster.nl("schedule", "run-now", "often")
     assert done.returncode != 0 and "there is no job tick any more" in done.stderr
     # If its job was removed, a schedule skips each due run and records the reason. The schedule
     # stays active.
     do(cluster, "job", "set", "tick", "--param", "x", "--", "echo", "{x}")
-    do(cluster, "schedule", "add", "often", "a1", "--every", "1s", "--job", "tick", "--param",
+    do(cluster, "schedule", "set", "often", "a1", "--every", "1s", "--job", "tick", "--param",
        "x=7")
-    do(cluster, "job", "remove", "tick")
+    do(cluster, "job", "remove", "tick", "--no-warn", "broken-dependent")
     wait_for("it is said", lambda: "no job tick" in
              cluster.json("schedule", "show", "often")["last_reason"])
     do(cluster, "schedule", "remove", "often")

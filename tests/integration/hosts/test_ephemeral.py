@@ -273,7 +273,7 @@ def test_options_that_do_not_fit_when(c: Cluster, tmp_path: pathlib.Path) -> Non
 def test_a_schedule_runs_once_for_each_boot_across_leaders() -> None:
     with Cluster(nodes=3, agents=2) as cluster:
         do(cluster, "job", "set", "mount", "--lock", "m", "--", "true")
-        do(cluster, "schedule", "add", "up", "--all", "--when", "boot", "--job", "mount")
+        do(cluster, "schedule", "set", "up", "--all", "--when", "boot", "--job", "mount")
         power_off(cluster, "a1")
         boot(cluster, "a1")
         assert [marks(run) for run in runs(cluster, "up", 1)] == [{"a1": "succeeded"}]

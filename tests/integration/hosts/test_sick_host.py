@@ -27,7 +27,7 @@ def do(cluster: Cluster, *args: str, **more) -> str:
 
 def operator(cluster: Cluster) -> dict[str, str]:
     do(cluster, "role", "add", "runner", "--verb", "run,output")
-    do(cluster, "user", "add", "olga", "--role", "runner")
+    do(cluster, "user", "set", "olga", "--role", "runner")
     return {"NODELINK_TOKEN": do(cluster, "token", "create", "--user", "olga").strip()}
 
 
@@ -134,7 +134,7 @@ def test_a_host_that_cannot_create_a_process() -> None:
         assert cluster.nl("run", "a1", "--cwd", "/nonexistent", "--", "true").returncode == 125
         assert not re.search(r"\ba1\b", cluster.nl("status").stdout)
         do(cluster, "role", "add", "other", "--verb", "run", "--label", "role=other")
-        do(cluster, "user", "add", "olga", "--role", "other")
+        do(cluster, "user", "set", "olga", "--role", "other")
         user = {"NODELINK_TOKEN": do(cluster, "token", "create", "--user", "olga").strip()}
         supervisor = Host(cluster).holder("lock")
         limits = resource.prlimit(supervisor, resource.RLIMIT_NOFILE)

@@ -173,7 +173,7 @@ def test_invalid_requests(cluster, tmp_path):
 def test_a_change_of_roles_ends_the_stream(cluster, tmp_path):
     name = new_id("u")
     ok(cluster, "role", "add", name, "--verb", "run", "--job", "none")
-    ok(cluster, "user", "add", name, "--role", "viewer")
+    ok(cluster, "user", "set", name, "--role", "viewer")
     token = ok(cluster, "token", "create", "--user", name)
     run = start(cluster, gated(tmp_path))
     Reader(cluster, run).until(lambda: True)  # n1 now knows the token
@@ -181,7 +181,7 @@ def test_a_change_of_roles_ends_the_stream(cluster, tmp_path):
 
     def refused():
         if len(reader.events) == 1:
-            ok(cluster, "user", "add", name, "--role", name)
+            ok(cluster, "user", "set", name, "--role", name)
         return reader.of("refused")
 
     try:

@@ -83,7 +83,7 @@ def test_an_invitation_link(cluster: Cluster) -> None:
 
 
 def test_the_code_of_nodelink_ui(cluster: Cluster, tmp_path: pathlib.Path) -> None:
-    ok(cluster.nl("user", "add", "uma", "--role", "viewer"))
+    ok(cluster.nl("user", "set", "uma", "--role", "viewer"))
     token = ok(cluster.nl("token", "create", "--user", "uma"))
     uma = {"NODELINK_TOKEN": token}
     codes = [ok(cluster.nl("ui", "--print", env=uma)).split("code=")[1] for _ in range(5)]

@@ -34,7 +34,7 @@ def cluster(running_provider: Provider) -> Iterator[Cluster]:
 
 def test_a_reused_address(cluster: Cluster, provider: Provider, ann: Newcomer) -> None:
     name, first = provider.claims["user"], provider.claims["sub"]
-    ok(cluster.nl("user", "add", name, "--role", "admin"))
+    ok(cluster.nl("user", "set", name, "--role", "admin"))
     ok(ann.paste(cluster.line))
     identity = sso_fixtures.user_of(cluster, provider)["identity"]
     assert identity == {"issuer": provider.issuer, "subject": first}
@@ -62,7 +62,7 @@ def test_a_reused_address(cluster: Cluster, provider: Provider, ann: Newcomer) -
 def test_an_address_in_another_case(cluster: Cluster, tmp_path: pathlib.Path) -> None:
     ok(cluster.nl("user", "add", "Bob@X.org", "--role", "admin"))
     bob = {"NODELINK_TOKEN": ok(cluster.nl("token", "create", "--user", "BOB@x.org"))}
-    ok(cluster.nl("user", "add", "bob@x.org", "--role", "viewer"))
+    ok(cluster.nl("user", "set", "bob@x.org", "--role", "viewer"))
     assert ok(cluster.nl("whoami", env=bob)) == "Bob@X.org (viewer)"
     assert Api(cluster, "n1").get("/v1/users/bob@x.org").json()["name"] == "Bob@X.org"
     file = tmp_path / "users.yaml"
@@ -120,5 +120,5 @@ def test_when_userinfo_is_not_asked(cluster: Cluster, provider: Provider, ann: N
     provider.metadata = {"userinfo_endpoint": None}
     fails(ann.paste(cluster.line), "no claim 'groups'")
     provider.metadata = {}  # restore the default UserInfo endpoint, which returns status 500
-    ok(cluster.nl("user", "add", provider.claims["user"], "--role", "viewer"))
+    ok(cluster.nl("user", "set", provider.claims["user"], "--role", "viewer"))
     ok(ann.paste(cluster.line))

@@ -74,7 +74,7 @@ def test_subjects_of_providers_can_be_users(cluster, provider):
 def test_only_addresses_are_compared_without_case(cluster, provider):
     assert whoami(cluster, provider.token("Ann@Example.ORG")).stdout.startswith("ann@example.org ")
     for name in ("Kim@example.org", "KIM@example.org", "okta|Lee@x", "Max"):
-        assert cluster.nl("user", "add", name, "--role", "viewer").returncode == 0
+        assert cluster.nl("user", "set", name, "--role", "viewer").returncode == 0
     # Names are case-insensitive, so adding KIM updated the existing user Kim.
     for name in ("KIM@example.org", "kim@example.org"):
         assert whoami(cluster, provider.token(name)).stdout.startswith("Kim@")
@@ -254,7 +254,7 @@ def assert_no_keys(cluster, token):
 
 
 def let_in(cluster, token):
-    assert cluster.nl("user", "add", "ann", "--role", "viewer").returncode == 0
+    assert cluster.nl("user", "set", "ann", "--role", "viewer").returncode == 0
     wait_for("the key", lambda: whoami(cluster, token).returncode == 0)
 
 
@@ -297,5 +297,5 @@ def test_a_silent_provider_holds_nobody_up(site):
     site.answers.clear()
     with site.cluster() as cluster:
         wait_for("the request", lambda: site.asked)
-        assert cluster.nl("user", "add", "ann", "--role", "viewer").returncode == 0
+        assert cluster.nl("user", "set", "ann", "--role", "viewer").returncode == 0
         assert_no_keys(cluster, site.provider.token())

@@ -85,7 +85,7 @@ def test_invitations_that_do_not_work(cluster, ann):
 
     made = invite(cluster, "bob")
     ok(cluster.nl("user", "remove", "bob"))
-    ok(cluster.nl("user", "add", "bob", "--role", "admin"))
+    ok(cluster.nl("user", "set", "bob", "--role", "admin"))
     fails(login(made["code"]), "not known")
     assert ann.json("cluster", "list") == [] and not list(ann.config.glob("pending/*"))
     wait_for("the refusal in the audit log", lambda: [
@@ -103,7 +103,7 @@ def test_invitations_that_do_not_work(cluster, ann):
 
 def test_the_current_roles_and_the_lifetime_apply(cluster, ann):
     made = invite(cluster, "cy", role="admin")
-    ok(cluster.nl("user", "add", "cy", "--role", "viewer"))
+    ok(cluster.nl("user", "set", "cy", "--role", "viewer"))
     assert json.loads(ok(ann.paste(made["command"], "-o", "json")))["roles"] == ["viewer"]
     ok(ann.paste(invite(cluster, "cy", "--token-expires", "1ms", role=None)["command"]))
     fails(ann.nl("whoami"), "has expired")

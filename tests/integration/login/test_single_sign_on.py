@@ -66,7 +66,7 @@ def test_from_nothing_to_a_first_command(cluster, provider, ann):
 def test_roles_users_and_mappings_are_shown_and_removed(cluster):
     ok(cluster.nl("role", "add", "deployer", "--verb", "run"))
     ok(cluster.nl("role", "map", "release", "--role", "deployer"))
-    ok(cluster.nl("user", "add", "dora", "--role", "deployer"))
+    ok(cluster.nl("user", "set", "dora", "--role", "deployer"))
     assert "deployer" in ok(cluster.nl("role", "list"))
     assert cluster.json("role", "show", "deployer")["verbs"] == ["run"]
     assert cluster.json("user", "show", "dora")["roles"] == ["deployer"]
@@ -137,7 +137,7 @@ def test_users_that_an_administrator_added_keep_their_roles(cluster, provider, a
     ok(ann.paste(cluster.line))
     direct = {"NODELINK_TOKEN": provider.id_token(user=name)}
     fails(cluster.nl("whoami", env=direct), "run nodelink login")
-    ok(cluster.nl("user", "add", name, "--role", "viewer"))
+    ok(cluster.nl("user", "set", name, "--role", "viewer"))
     assert ok(cluster.nl("whoami", env=direct)) == f"{name} (viewer)"
     for claims in ({"groups": ["Site Ops"]}, {"_claim_names": {"groups": "src1"}}):
         provider.claims = {"user": name.upper(), **claims}

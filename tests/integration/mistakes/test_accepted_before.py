@@ -1,4 +1,4 @@
-"""Requests that an earlier release accepted get at most a warning, unless strict mode is on."""
+"""A job that conflicts with its schedule is saved only on request, and the schedule still runs."""
 
 import json
 from collections.abc import Iterator
@@ -16,13 +16,12 @@ def cluster() -> Iterator[Cluster]:
 
 
 @pytest.mark.parametrize("how", ["flags", "file", "http"])
-def test_a_lock_that_conflicts_with_a_schedule_is_a_warning(cluster: Cluster, how: str) -> None:
-    def save(strict: bool) -> tuple[bool, str]:
-        job = {"name": how, "cmd": "true", "lock": how}
-        flags = ["--strict"] if strict else []
+def test_a_lock_that_conflicts_with_a_schedule_is_refused(cluster: Cluster, how: str) -> None:
+    def save(*no_warn: str) -> tuple[bool, str]:
+        job = {"name": how, "cmd": "true", "lock": how, "no_warn": no_warn}
+        flags = [f"--no-warn={rule}" for rule in no_warn]
         if how == "http":
-            path = f"/v1/jobs/{how}?strict={json.dumps(strict)}"
-            reply = Api(cluster, "n1").ask("PUT", path, job)
+            reply = Api(cluster, "n1").ask("PUT", f"/v1/jobs/{how}", job)
             return reply.status == 200, reply.body.decode()
         if how == "file":
             done = cluster.nl("apply", *flags, "-f", "-", input=json.dumps({"jobs": [job]}))
@@ -33,8 +32,9 @@ def test_a_lock_that_conflicts_with_a_schedule_is_a_warning(cluster: Cluster, ho
     assert cluster.nl("job", "set", how, "--", "true").returncode == 0
     assert cluster.nl("schedule", "add", how, "a1", "--cron", DISTANT_CRON, "--overlap", "replace",
                       "--job", how).returncode == 0
-    for strict in True, False:
-        saved, text = save(strict)
-        assert saved != strict and "[schedule-conflict]" in text, text
+    saved, text = save()
+    assert not saved and "[schedule-conflict]" in text, text
+    saved, text = save("schedule-conflict")
+    assert saved, text
     run = cluster.nl("schedule", "run-now", how).stdout.strip()
     assert cluster.nl("run", "follow", run).returncode == 0

@@ -39,7 +39,7 @@ def enroll(cluster: Cluster, name: str) -> None:
 def saving(kind: str, name: str, selector: str, *flags: str) -> list[str]:
     return {"group": ["group", "set", name, selector, *flags],
             "job": ["job", "set", name, "--on", selector, *flags, "--", "true"],
-            "schedule": ["schedule", "add", name, selector, "--cron", DISTANT_CRON, *flags,
+            "schedule": ["schedule", "set", name, selector, "--cron", DISTANT_CRON, *flags,
                          "--", "true"]}[kind]
 
 

@@ -268,8 +268,9 @@ def test_a_failing_job_is_retried_on_another_agent_and_causes_no_loop(one, tmp_p
         ("run.failed", 2), ("test", 1)]
     lines = [x for x in one.json("audit") if x.get("job") == "flaky" and x.get("step") == "notify"]
     assert sorted((x["agent"], x["actor"]) for x in lines) == [("a1", "cluster"), ("a2", "cluster")]
-    removed = one.nl("job", "remove", "flaky")
-    assert removed.returncode == 0 and "warning: job flaky: target flaky would" in removed.stderr
+    assert "target flaky would" in do(one, "job", "remove", "flaky", code=1)
+    removed = one.nl("job", "remove", "flaky", "--no-warn", "broken-dependent")
+    assert removed.returncode == 0 and "note: job flaky: target flaky would" in removed.stderr
     assert "no job is called flaky" in do(one, "notify", "test", "flaky", code=1)
     do(one, "notify", "remove", "flaky")
 

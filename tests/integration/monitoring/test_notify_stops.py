@@ -37,21 +37,21 @@ def owner_removed(c, add, target):
 def group_removed(c, add, target):
     do(c, "group", "set", "web", "a1")
     add("@web", *OFTEN, "--notify", target, "--notify-once", "--", "true")
-    do(c, "group", "remove", "web")
+    do(c, "group", "remove", "web", "--no-warn", "broken-dependent")
     yield "web"
 
 
 def job_with_the_targets_removed(c, add, target):
     do(c, "job", "set", "tidy", "--notify", target, "--", "true")
     add("a1", "--every", "1h", "--job", "tidy")
-    do(c, "job", "remove", "tidy")
+    do(c, "job", "remove", "tidy", "--no-warn", "broken-dependent")
     yield "its job tidy was removed"
 
 
 def no_host_matches(c, add, target):
     do(c, "group", "set", "db", "a1")
     add("@db", *OFTEN, "--notify", target, "--notify-once", "--", "true")
-    do(c, "group", "set", "db", "nobody-*")
+    do(c, "group", "set", "db", "nobody-*", "--no-warn", "broken-dependent")
     yield "no agent matches"
 
 

@@ -130,7 +130,7 @@ def test_bad_requests(cluster):
 def test_permissions_and_audit(cluster, people):
     people.do("role", "add", "sees", "--verb", "view")
     people.do("role", "add", "reads-web", "--verb", "output", "--label", "role=web")
-    people.do("user", "add", "partial", "--role", "sees", "--role", "reads-web")
+    people.do("user", "set", "partial", "--role", "sees", "--role", "reads-web")
     run = create(cluster, "echo text")
     hosts = ended_hosts(watch(cluster, run, token=people.token("partial")))
     assert [hosts[i].stdout for i in range(3)] == [b"text\n", b"", b""]
@@ -160,8 +160,8 @@ def test_changed_rights_apply_to_an_open_stream(cluster, people, tmp_path):
     with watching(cluster, run, token=demoted) as first, \
             watching(cluster, run, token=removed) as second:
         next(first), next(second)
-        people.do("user", "add", "demoted", "--role", "only-sees")
-        people.do("user", "add", "removed", "--role", "other-hosts")
+        people.do("user", "set", "demoted", "--role", "only-sees")
+        people.do("user", "set", "removed", "--role", "other-hosts")
         assert error_of(second).code() == grpc.StatusCode.UNAUTHENTICATED
         (tmp_path / "go").touch()
         host = ended_hosts(first)[0]

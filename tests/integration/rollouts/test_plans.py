@@ -130,15 +130,15 @@ def compare_front_ends(fleet: Cluster, api: Api, flags: list[Any], spec: dict[st
     cli_parallel = parallel if parallel or has_batches else 50
     when = {"cron": DISTANT_CRON, "selection": "*"}
     # Delete the jobs of an earlier seed, because they may have restrictions.
-    for job in ("yaml", "flags"):
-        api.ask("DELETE", f"/v1/jobs/{job}")
+    for path in ("schedules/job", "schedules/yaml", "schedules/flags", "jobs/yaml", "jobs/flags"):
+        api.ask("DELETE", f"/v1/{path}")
     files = {"jobs": [{"name": "yaml", **spec, **rules}],
              "schedules": [{"name": "yaml", **when, "spec": spec, **rules},
                            {"name": "job", **when, "spec": {"job": "yaml"}}]}
     apply(fleet, **files)
     assert "0 updated, 0 removed, 3 unchanged" in apply(fleet, **files)
     ok(fleet, "job", "set", "flags", *flags, "--", "false")
-    ok(fleet, "schedule", "add", "flags", "*", *YEARLY, *flags, "--", "false")
+    ok(fleet, "schedule", "set", "flags", "*", *YEARLY, *flags, "--", "false")
 
     def finish(name: str) -> dict[str, Any]:
         """Unfinished hosts would come first in the next plan."""
@@ -178,7 +178,7 @@ def test_a_dry_run_shows_the_plan(fleet: Cluster) -> None:
     done = fleet.nl("run", "*", *flags)
     assert (done.returncode, done.stdout) == (0, "a1\na2\na3\na4\n")
     assert plan <= lines(done.stderr)
-    done = fleet.nl("schedule", "add", "dry", "*", *YEARLY, "--check-on", "a2", *flags)
+    done = fleet.nl("schedule", "set", "dry", "*", *YEARLY, "--check-on", "a2", *flags)
     assert plan <= lines(done.stderr)
     assert "a1 has no label 'row'" in refused(fleet, "run", "*", "--batch-by", "row", "--dry-run")
     assert fleet.json("run", "list", "--limit", 1) == before
@@ -215,7 +215,7 @@ def test_a_job_only_user_can_only_tighten(fleet: Cluster, api: Api, tmp_path: Pa
     for flags in ("--batch 2", "--batch 1,1,3", "--stop-after 2", "--pause 1ms", "--pause ask",
                   "--parallel 3", "--lock mine", "--notify dev", "--verify true", "--check true",
                   "--notify ops --notify-no-recovery", "--verify-timeout 6m"):
-        for start in (["job", "run"], ["schedule", "add", "loose", "*", *YEARLY, "--job"]):
+        for start in (["job", "run"], ["schedule", "set", "loose", "*", *YEARLY, "--job"]):
             assert "may only tighten" in refused(fleet, *start, "deploy", *flags.split(), env=env)
     user = Api(fleet, "n1", token=env["NODELINK_TOKEN"])
     assert b"has rollout rules" in user.ask("POST", "/v1/jobs/deploy/run", {"agent": "a1"}).body
@@ -241,7 +241,8 @@ def test_retries_and_schedules_follow_a_changed_job(fleet: Cluster, api: Api) ->
     ok(fleet, "schedule", "add", "moving", "*", *YEARLY, "--job", "moving", env=env)
     ok(fleet, "schedule", "add", "two", "*", *YEARLY, "--job", "moving", "--batch", 2, env=env)
     first = results(api, ok(fleet, "job", "run", "moving", "*", "-d", env=env))
-    ok(fleet, "job", "set", "moving", "--batch", 1, "--verify", "true", "--", "true")
+    ok(fleet, "job", "set", "moving", "--batch", 1, "--verify", "true",
+       "--no-warn", "broken-dependent", "--", "true")
     for start in (["run", "-d", "--retry-failed", first["id"]], ["schedule", "run-now", "moving"]):
         done = results(api, ok(fleet, *start, env=env))
         assert (done["state"], done["plan"]["batch_sizes"]) == ("completed", [1])

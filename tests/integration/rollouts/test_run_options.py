@@ -92,7 +92,7 @@ def test_a_retry_refuses_to_pick_more_hosts(f: Fleet) -> None:
 
 
 def test_pick_cannot_skip_busy_hosts(f: Fleet) -> None:
-    add = ["schedule", "add", "s", "--all", *YEARLY, "--overlap", "skip-host"]
+    add = ["schedule", "set", "s", "--all", *YEARLY, "--overlap", "skip-host"]
     assert "combined with pick" in f.refused(*add, "--pick", 1, "--", "true")
     f.release()
     release = [*add, "--job", "release", "--param", "v=7"]
@@ -125,7 +125,7 @@ def test_a_change_of_a_step_warns_of_what_it_breaks(f: Fleet, overlap: str, chan
     f.ok("schedule", "add", "s", "a1,a2", *YEARLY, "--overlap", overlap, "--job", "outer",
          "--param", "v=7")
     assert "would fail" not in save("--timeout", "1h")
-    assert warning in save(*change)
+    assert warning in save(*change, "--no-warn", "broken-dependent")
     assert "schedule s would fail" not in save(*change, "--timeout", "1h")
 
 
@@ -482,7 +482,7 @@ def test_an_older_client_cannot_drop_a_rule_that_it_does_not_know(f: Fleet) -> N
         with pytest.raises(grpc.RpcError, match="would drop the rule 'pick'"):
             call(request)
     f.ok("job", "set", "billing", "--on", WEB, "--", "true")
-    f.ok("schedule", "add", "billing", WEB, *YEARLY, "--", "true")
+    f.ok("schedule", "set", "billing", WEB, *YEARLY, "--", "true")
     assert "pick" not in f.ok("export")
 
 
@@ -629,26 +629,26 @@ def test_a_rule_without_effect_is_refused(f: Fleet, rules: dict[str, Any], messa
     ({"check": {"cmd": "true", "agent": "a4"}}, "no batches"),
     ({"ask": True, "pause_ms": 1000, "batches": [1]}, "exclude each other"),
 ])
-def test_a_rule_that_a_release_ignored_is_a_warning(f: Fleet, rules: dict[str, Any],
-                                                    message: str) -> None:
+def test_a_rule_without_effect_is_refused(f: Fleet, rules: dict[str, Any],
+                                          message: str) -> None:
     spec, name = {"cmd": "true"}, new_id("idle")
     run = rules | {"selection": "a1", "spec": spec}
     for method, path, body in [("POST", "/v1/runs", run), ("PUT", f"/v1/jobs/{name}", rules | spec),
                                ("PUT", f"/v1/schedules/{name}", run | {"cron": DISTANT_CRON})]:
-        reply = f.api.ask(method, path + "?strict=true", body)
-        assert reply.status == 400 and message in reply.body.decode(), (path, reply.body)
         reply = f.api.ask(method, path, body)
-        assert reply.status < 300 and b'"no-effect"' in reply.body, (path, reply.body)
+        assert reply.status == 400 and message in reply.body.decode(), (path, reply.body)
+        meant = spec | {"no_warn": ["no-effect"]}
+        reply = f.api.ask(method, path, body | ({"spec": meant} if "spec" in body else meant))
+        assert reply.status < 300, (path, reply.body)
         if method == "POST":
             assert f.finished(reply.json()["id"])["state"] == "completed"
-    # Strict mode never stops a stored definition.
-    assert "[no-effect]" in f.nl("job", "show", name).stderr
     f.ends(0, "job", "run", name, "a1", "--strict")
     assert f.finished(f.ok("schedule", "run-now", name))["state"] == "completed"
 
 
 def test_the_caller_chooses_the_batches_for_the_check_of_a_job(f: Fleet) -> None:
-    job = {"name": "j", "selection": WEB, "cmd": f.note("up"), "check": {"cmd": "false"}}
+    job = {"name": "j", "selection": WEB, "cmd": f.note("up"), "check": {"cmd": "false"},
+           "no_warn": ["no-effect"]}
     f.ok("apply", "-f", "-", input=json.dumps({"jobs": [job]}))
     assert "no-effect" not in f.refused("job", "run", "j", "--batch", 1)
     assert f.took() == ["up a1"]

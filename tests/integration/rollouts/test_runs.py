@@ -430,7 +430,7 @@ def test_a_schedule_that_makes_no_sense(cluster, args, why):
 
 def test_once(cluster, tmp_path):
     """A schedule with --at fires once at the given time."""
-    add = ["schedule", "add", "once", "a1", "--at"]
+    add = ["schedule", "set", "once", "a1", "--at"]
     done = cluster.nl(*add, "2020-01-01T00:00:00Z", "--", "true")
     assert done.returncode != 0 and "in the past" in done.stderr, done.stderr
     assert cluster.nl(*add, "1s", "--every", "1s", "--", "true").returncode == 2
@@ -447,7 +447,7 @@ def test_each_time_fires_once_whoever_leads(cluster, tmp_path):
     commands record each start in a file."""
     journal = tmp_path / "beats"
     journal.touch()
-    add = ["schedule", "add", "tick", "a1", "--every", "1s", "--overlap", "allow"]
+    add = ["schedule", "set", "tick", "a1", "--every", "1s", "--overlap", "allow"]
     say = f"echo $NODELINK_TASK_ID >> {journal}"
     assert cluster.nl(*add, "--missed", "all", "--", say).returncode == 0
     for _ in range(2):

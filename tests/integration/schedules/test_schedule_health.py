@@ -23,7 +23,7 @@ def add(fleet):
     def add_schedule(*args, name=None):
         name = name or new_id("s")
         names.append(name)
-        done = fleet.nl("schedule", "add", name, *args)
+        done = fleet.nl("schedule", "set", name, *args)
         assert done.returncode == 0, done.stderr
         return name, done.stderr
 

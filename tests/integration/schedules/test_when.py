@@ -67,7 +67,7 @@ def test_health_and_notifications_follow_the_hosts(
         (tmp_path / "a1").unlink()
         do(c, "schedule", "run-now", name)
         wait_hosts(c, name, "failing", done=1, failed=1)
-        do(c, "schedule", "add", name, "*,!a1", "--when", "boot", "--", "true")
+        do(c, "schedule", "set", name, "*,!a1", "--when", "boot", "--", "true")
         wait_hosts(c, name, "ok", done=1)
 
 
@@ -76,11 +76,12 @@ def test_a_job_that_no_longer_fits_is_reported_and_its_hosts_stay_due(
 ) -> None:
     do(c, "job", "set", name, "-p", "old", "--", "echo", "{old}")
     do(c, "schedule", "add", name, "a1", "--when", "boot", "--job", name, "-p", "old=1")
-    said = do(c, "job", "set", name, "-p", "new", "--", "echo", "{new}")
+    said = do(c, "job", "set", name, "-p", "new", "--no-warn", "broken-dependent",
+              "--", "echo", "{new}")
     assert said.count(f"schedule {name} would fail") == 1
     reboot(c, "a1")
     assert "old" in wait_hosts(c, name, "failing", due=1)["health"]["reason"]
-    do(c, "schedule", "add", name, "a1", "--when", "boot", "--job", name, "-p", "new=1")
+    do(c, "schedule", "set", name, "a1", "--when", "boot", "--job", name, "-p", "new=1")
     wait_hosts(c, name, "ok", done=1)
 
 
@@ -95,11 +96,10 @@ def test_a_job_cannot_gain_a_rule_that_its_schedule_may_not_have(
     do(c, "schedule", "add", name, "a1", *timing, "--job", name)
     before = do(c, "job", "show", name)
     job = {"name": name, "cmd": "true", **rule}
-    strict = ["--strict"] if "lock" in rule else []  # without it, a lock only causes a warning
-    assert words in do(c, *strict, "job", "set", name, *flags, "--", "true", code=1)
+    assert words in do(c, "job", "set", name, *flags, "--", "true", code=1)
     [(field, value)] = rule.items()
-    assert words in do(c, *strict, "job", "edit", name, "--set", f"{field}={value}".lower(), code=1)
-    assert words in do(c, *strict, "apply", "-f", "-", input=json.dumps({"jobs": [job]}), code=2)
+    assert words in do(c, "job", "edit", name, "--set", f"{field}={value}".lower(), code=1)
+    assert words in do(c, "apply", "-f", "-", input=json.dumps({"jobs": [job]}), code=2)
     assert do(c, "job", "show", name) == before
     hourly = {"name": name, "selection": "a1", "every_ms": 3600000, "spec": {"job": name}}
     do(c, "apply", "-f", "-", input=json.dumps({"jobs": [job], "schedules": [hourly]}))

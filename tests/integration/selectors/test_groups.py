@@ -69,8 +69,8 @@ def test_a_schedule_asks_each_time(cluster):
     run = do(cluster, "schedule", "run-now", "hourly")
     hosts = cluster.json("run", "show", run)["hosts"]
     assert [host["agent"] for host in hosts] == ["a2"]
-    do(cluster, "schedule", "add", "hourly", "@later", "--every", "1s", "--", "true")
-    do(cluster, "group", "remove", "later")
+    do(cluster, "schedule", "set", "hourly", "@later", "--every", "1s", "--", "true")
+    do(cluster, "group", "remove", "later", "--no-warn", "broken-dependent")
     wait_for("it is said", lambda: "no group later" in
              cluster.json("schedule", "show", "hourly")["last_reason"])
     do(cluster, "schedule", "remove", "hourly")

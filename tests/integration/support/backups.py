@@ -51,7 +51,7 @@ def saved_before_its_time(cluster, evidence, save):
     was too slow for that, it tries again with a later time."""
     for seconds in (3, 12, 48, 192):
         name = f"once-{seconds}"
-        r = cluster.nl("schedule", "add", name, "a1", "--at", f"{seconds}s", "--",
+        r = cluster.nl("schedule", "set", name, "a1", "--at", f"{seconds}s", "--",
                        evidence.command(name))
         if r.returncode != 0 and "in the past" in r.stderr:
             continue

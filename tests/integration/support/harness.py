@@ -374,7 +374,7 @@ class Cluster:
     def schedule_soon(self, name, *args):
         """Adds a one-time schedule. The client computes the time, and the node refuses it if it has
         passed on arrival."""
-        r = with_enough_time(lambda at: self.nl("schedule", "add", name, "--at", at, *args),
+        r = with_enough_time(lambda at: self.nl("schedule", "set", name, "--at", at, *args),
                              lambda r: "in the past" not in r.stderr)
         assert r.returncode == 0 and "in the past" not in r.stderr, r.stderr
 

@@ -104,7 +104,7 @@ RULES = [
     Rule(r"--retry-failed RUN", fill={r"\bRUN\b": FAILED_RUN}),
     Rule(r"run (pause|resume|cancel) RUN",
          fill={r"\bRUN\b": "nodelink run role=web --detach --batch 1 -- sleep 1000"}),
-    Rule(r"token revoke ID", fill={r"\bID\b": "nodelink user add eve --role viewer >&2;"
+    Rule(r"token revoke ID", fill={r"\bID\b": "nodelink user set eve --role viewer >&2;"
          "nodelink token create --user eve -o json | jq -r .id"}),
 
     # ---- commands that wait for a person
@@ -162,7 +162,7 @@ RULES = [
 
     # ---- people, jobs and schedules
 
-    Rule(r"token create --user ann|--by ann", before="nodelink user add ann --role viewer"),
+    Rule(r"token create --user ann|--by ann", before="nodelink user set ann --role viewer"),
     Rule(r"invite ann --role deployer", before="nodelink role add deployer --verb run"),
     Rule(r"^nodelink audit .*ChangeAccess", before="nodelink role add reader --verb view"),
     Rule(r"^nodelink audit .*deploy\.conf", before="nodelink cp app.conf web-1:/tmp/deploy.conf"),

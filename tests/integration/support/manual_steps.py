@@ -135,7 +135,7 @@ def ended_session(site, _):
 
 
 def ensure_schedule(site, _):
-    site.sh("desk", f"nodelink schedule add backup role=db --cron '{DISTANT_CRON}' "
+    site.sh("desk", f"nodelink schedule set backup role=db --cron '{DISTANT_CRON}' "
                     "-- /usr/local/bin/backup;"
                     "nodelink run follow $(nodelink schedule run-now backup)")
 

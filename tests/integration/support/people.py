@@ -36,7 +36,7 @@ class People:
         return self.do("token", "create", "--user", user, *more)
 
     def user(self, name, role):
-        self.do("user", "add", name, "--role", role)
+        self.do("user", "set", name, "--role", role)
         return self.token(name)
 
     def nl(self, user, *args, **kw):

@@ -94,7 +94,7 @@ def test_a_mistyped_agent_or_run_is_an_error(people: People) -> None:
 def test_schedule_logs_prints_the_latest_run(people: People) -> None:
     cluster = people.cluster
     people.do("agent", "resume", "a*")
-    add = ["schedule", "add", "yearly", "a1", "--cron", DISTANT_CRON, "--"]
+    add = ["schedule", "set", "yearly", "a1", "--cron", DISTANT_CRON, "--"]
     people.do(*add, "echo first")
     for name, message in [("yearly", "has not started a run yet"), ("none", "no schedule")]:
         done = cluster.nl("schedule", "logs", name)
