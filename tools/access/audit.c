@@ -25,9 +25,8 @@ struct options {
 
 #define ARG(f) offsetof(struct options, f)
 static const struct nl_arg ARGS[] = {
-    {"user", 'u', NL_ARG_STRING, ARG(user), "NAME", NL_ARG_OPTIONAL, "Show only this user's lines"},
-    {"agent", 'a', NL_ARG_STRING, ARG(agent), "ID", NL_ARG_OPTIONAL,
-     "Show only lines about this agent"},
+    {"user", 'u', NL_ARG_STRING, ARG(user), "NAME", NULL, "Show only this user's lines"},
+    {"agent", 'a', NL_ARG_STRING, ARG(agent), "ID", NULL, "Show only lines about this agent"},
     {"since", 0, NL_ARG_STRING, ARG(since), "WHEN", NULL,
      "Start at this time, or this long ago (default: 24h before --until, or before now)"},
     {"until", 0, NL_ARG_STRING, ARG(until), "WHEN", NULL, "End at this time, or this long ago"},

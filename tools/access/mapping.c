@@ -12,7 +12,7 @@ struct options {
 };
 
 static const struct nl_arg MAP_ARGS[] = {
-    {"role", 'r', NL_ARG_LIST, offsetof(struct options, roles), "ROLE[,...]", NL_ARG_OPTIONAL,
+    {"role", 'r', NL_ARG_LIST, offsetof(struct options, roles), "ROLE[,...]", NULL,
      "Roles that the members of the group receive"},
     {0},
 };

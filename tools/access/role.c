@@ -16,7 +16,7 @@ struct options {
 
 #define ARG(f) offsetof(struct options, f)
 static const struct nl_arg ADD_ARGS[] = {
-    {"verb", 'v', NL_ARG_LIST, ARG(verbs), "VERB[,...]", NL_ARG_OPTIONAL,
+    {"verb", 'v', NL_ARG_LIST, ARG(verbs), "VERB[,...]", NULL,
      "Permissions to grant: view, output, run, cancel, shell, put, get, forward, docker, admin"},
     {"label", 'l', NL_ARG_LIST, ARG(labels), "KEY=VALUE[,...]", NULL,
      "Limit the role to agents that have all of these labels; labels that agents declare "

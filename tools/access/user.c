@@ -15,7 +15,7 @@ struct options {
 
 #define ARG(f) offsetof(struct options, f)
 static const struct nl_arg ADD_ARGS[] = {
-    {"role", 'r', NL_ARG_LIST, ARG(roles), "ROLE[,...]", NL_ARG_OPTIONAL,
+    {"role", 'r', NL_ARG_LIST, ARG(roles), "ROLE[,...]", NULL,
      "Roles to assign: viewer, operator, admin, or one from `nodelink role list`"},
     {0},
 };

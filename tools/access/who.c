@@ -10,9 +10,9 @@ struct options {
 
 #define ARG(f) offsetof(struct options, f)
 static const struct nl_arg CAN_ARGS[] = {
-    {"as", 0, NL_ARG_STRING, ARG(host_user), "USER", NL_ARG_OPTIONAL,
+    {"as", 0, NL_ARG_STRING, ARG(host_user), "USER", NULL,
      "Check whether you may act as this Unix user of the host"},
-    {"job", 'j', NL_ARG_STRING, ARG(job), "JOB", NL_ARG_OPTIONAL,
+    {"job", 'j', NL_ARG_STRING, ARG(job), "JOB", NULL,
      "If VERB is run, check whether you may run this saved job"},
     {0},
 };

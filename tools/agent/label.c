@@ -9,7 +9,6 @@
 #include "common/selector/selector.h"
 #include "tools/core/commands.h"
 #include "tools/core/view.h"
-#include "tools/core/warnings.h"
 #include "tools/select/select.h"
 
 struct options {
@@ -44,43 +43,54 @@ static int label_agents(struct nl_cli *cli, Nodelink__V1__LabelAgentRequest *req
                : label_agent(cli, request->agent_id, request);
 }
 
-// Warns if a label's value looks like a list of labels. A value may contain any character, but
-// "role=web,rack=7" is more likely meant as two labels.
-static int warn_of_lists(const struct nl_cli *cli, const struct nl_operands *operands) {
-    int rc = NL_EXIT_OK;
-    for (size_t i = 1; rc == NL_EXIT_OK && i < operands->count; i++) {
-        const char *value = strchr(operands->items[i], '=');
-        char text[NL_MISTAKE_TEXT_SIZE];
-        if (value != NULL && strchr(value + strcspn(value, ",; "), '=') != NULL) {
-            nl_text_format(text, sizeof text, "'%.200s' is one label", operands->items[i]);
-            rc = nl_warnings_report_one(cli, NL_RULE_LABEL_LIST, NL_MISTAKE_MINOR, text,
-                                        "to set several labels, give each as its own argument");
-        }
-    }
-    return rc;
+static bool is_removal(const char *text, size_t len) {
+    return len > 1 && text[len - 1] == '-' && memchr(text, '=', len) == NULL;
 }
 
-// An operand KEY=VALUE sets a label, and an operand KEY- removes one.
+static bool starts_with_label(const char *text) {
+    char key[128];
+    size_t len = strcspn(text, "=,");
+    nl_text_format(key, sizeof key, "%.*s", (int)len, text);
+    return nl_text_id_ok(key) && (text[len] == '=' || is_removal(text, len));
+}
+
+// Ends the first label of a list, and returns the rest or NULL. A comma that no label follows, as
+// in "ports=80,443", is part of the value.
+static char *split_label(char *text) {
+    for (char *comma = text; (comma = strchr(comma, ',')) != NULL; comma++) {
+        char *rest = comma + 1 + strspn(comma + 1, " ");
+        if (starts_with_label(rest)) {
+            *comma = '\0';
+            return rest;
+        }
+    }
+    return NULL;
+}
+
+// KEY=VALUE sets a label, and KEY- removes one.
 static int run_agent_label(struct nl_cli *cli, const struct nl_operands *operands,
                            const void *options) {
-    if (warn_of_lists(cli, operands) != NL_EXIT_OK) {
-        return NL_EXIT_USAGE;
+    size_t most = 1;  // a label has at least one character
+    for (size_t i = 1; i < operands->count; i++) {
+        most += strlen(operands->items[i]) + 1;
     }
     Nodelink__V1__LabelAgentRequest request = NODELINK__V1__LABEL_AGENT_REQUEST__INIT;
-    const char **set = calloc(operands->count, sizeof *set);
-    char **removed = calloc(operands->count, sizeof *removed);
+    const char **set = calloc(most, sizeof *set);
+    char **removed = calloc(most, sizeof *removed);
     struct nl_labels labels = {0};
     const char *bad = "";
     size_t n_set = 0;
     int rc = NL_EXIT_FAILED;
     for (size_t i = 1; set != NULL && removed != NULL && i < operands->count; i++) {
-        char *text = operands->items[i];
-        size_t len = strlen(text);
-        if (len > 1 && text[len - 1] == '-' && strchr(text, '=') == NULL) {
-            text[len - 1] = '\0';
-            removed[request.n_remove++] = text;
-        } else {
-            set[n_set++] = text;
+        for (char *text = operands->items[i], *rest; text != NULL; text = rest) {
+            rest = split_label(text);
+            size_t len = strlen(text);
+            if (is_removal(text, len)) {
+                text[len - 1] = '\0';
+                removed[request.n_remove++] = text;
+            } else {
+                set[n_set++] = text;
+            }
         }
     }
     if (set != NULL && removed != NULL) {
@@ -106,7 +116,8 @@ const struct nl_command NL_CMD_AGENT_LABEL = {
     .operands = "AGENTS KEY=VALUE|KEY-...",
     .summary = "Set or remove labels on agents",
     .details =
-        "KEY=VALUE sets a label and KEY- removes it. A label that you set with this command "
+        "KEY=VALUE sets a label and KEY- removes it. Separate labels with spaces or commas. A "
+        "label that you set with this command "
         "overrides a label with the same key in the agent's own configuration.\n",
     .examples =
         "# Set role and remove rack\n"

@@ -22,7 +22,7 @@ struct options {
     struct nl_arg_list labels, states;
     uint64_t limit;
     bool stale;
-    const char *hosts_from;
+    struct nl_arg_list hosts_from;
 };
 
 static const struct nl_arg ARGS[] = {
@@ -193,7 +193,7 @@ static int run_agent_list(struct nl_cli *cli, const struct nl_operands *operands
     struct nl_client *client = nl_cli_shared_client(cli);
     int rc = NL_EXIT_FAILED;
     nl_table_init(&to.table, NL_AGENT_TITLES);
-    if (client != NULL && (operands->count > 0 || o->hosts_from != NULL)) {
+    if (client != NULL && (operands->count > 0 || o->hosts_from.count > 0)) {
         struct nl_selected chosen = {};
         const struct nl_wanted wanted = {.selection = operands->items[0],
                                          .labels = &o->labels,

@@ -144,7 +144,9 @@ static int find_nodes(struct nl_bench *b) {
     size_t answers = 0;
     b->nodes = calloc(probes.count + 1, sizeof *b->nodes);
     for (size_t i = 0; b->nodes != NULL && rc == NL_OK && i < probes.count; i++) {
-        if (probes.items[i].reply != NULL) {
+        struct nl_client_error unused;  // the reply may have come through a shared address
+        if (probes.items[i].reply != NULL &&
+            nl_client_may_contact(&b->cli->target, probes.items[i].address, &unused)) {
             answers++;
             rc = open_node(b, probes.items[i].address);
         }

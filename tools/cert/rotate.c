@@ -17,7 +17,6 @@
 #include "tools/cluster/node_change.h"
 #include "tools/cluster/node_secrets.h"
 #include "tools/core/commands.h"
-#include "tools/core/warnings.h"
 
 struct options {
     struct nl_node_options node;
@@ -473,19 +472,12 @@ static bool is_second_step_early(const struct job *j) {
 }
 
 static int report_early_step(const struct job *j) {
-    char text[NL_MISTAKE_TEXT_SIZE], until[32];
-    struct nl_mistakes found = nl_warnings_begin(j->cli);
+    char text[200], until[32];
     format_date(overlap_end_s(j), until);
-    snprintf(text, sizeof text, "the old CA is still trusted, because the overlap lasts until %s",
+    snprintf(text, sizeof text, "the old CA was not removed, because the overlap lasts until %s",
              until);
-    nl_mistakes_add(&found, NL_RULE_EARLY_ROTATION, NL_MISTAKE_MINOR, "overlap", text,
-                    "run the command again after that, or add --overlap 0s");
-    int rc = nl_warnings_report(j->cli, &found, NL_WARN_OF_WORK);
-    snprintf(text, sizeof text,
-             "All nodes have certificates from the new CA, and both CAs are trusted until %s. Run "
-             "the same command again after that, or skip the wait with --overlap 0s.",
-             until);
-    return rc == NL_EXIT_OK ? report_step_result(j, 0, "nothing", text) : rc;
+    return report_failure(
+        j, "run the same command again after that, or skip the wait with --overlap 0s", text);
 }
 
 static int run_second_step(struct job *j) {
@@ -616,9 +608,8 @@ const struct nl_command NL_CMD_CERT_ROTATE_CA = {
         "Run this command twice, once for each step. The first step creates a new CA and issues "
         "certificates from it to all nodes, which then trust both CAs. The second step removes the "
         "old CA. The second step takes effect only when the time in --overlap has passed since the "
-        "first step. If you run it earlier, the command prints the warning early-rotation and "
-        "exits "
-        "with 0, or with 2 in strict mode. Open connections stay open. After a failure, run the "
+        "first step. If you run it earlier, the command exits with 1. Open connections stay open. "
+        "After a failure, run the "
         "command again.\n"
         "\n"
         "Join tokens created before the first step stop working after the second step.\n"

@@ -537,6 +537,14 @@ static void on_timer(uv_timer_t *timer) {
         finish(r, &WITHDRAWN, NULL);
         return;
     }
+    // The nodes report each other's addresses, which the user has never approved.
+    struct nl_client_error refusal;
+    const char *address = r->via != NULL ? r->via->address : destination(r);
+    if (!nl_client_may_contact(r->client->target, address, &refusal)) {
+        refusal.outcome = r->ambiguous ? NL_CLIENT_UNKNOWN : NL_CLIENT_FAILED;
+        finish(r, &refusal, NULL);
+        return;
+    }
     if (r->call.repeat != NL_CLIENT_READ && needs_check(r, destination(r))) {
         start_check(r, false);
         return;

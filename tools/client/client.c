@@ -78,7 +78,9 @@ static int init_nodes(struct nl_client *client) {
         client->nodes[client->n_nodes++].address = target->addresses[i];
     }
     for (size_t i = 0; i < client->learned.n_addresses; i++) {
-        if (!nl_client_target_has(target, client->learned.addresses[i])) {
+        struct nl_client_error unused;
+        if (!nl_client_target_has(target, client->learned.addresses[i]) &&
+            nl_client_may_contact(target, client->learned.addresses[i], &unused)) {
             client->nodes[client->n_nodes++].address = client->learned.addresses[i];
         }
     }
@@ -181,6 +183,10 @@ void nl_client_free(struct nl_client *client) {
 }
 
 struct nl_rpc_channel *nl_client_open_channel(struct nl_client *client, const char *address) {
+    struct nl_client_error unused;
+    if (!nl_client_may_contact(client->target, address, &unused)) {
+        return NULL;
+    }
     struct nl_rpc_channel_options options = {
         .tls = client->target->tls.ca_file != NULL ? &client->target->tls : NULL,
         .message_bytes_max = MESSAGE_BYTES_MAX,

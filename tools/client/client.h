@@ -33,6 +33,7 @@ struct nl_client_target {
     char request_id[65];     // goes with each call, for the logs of nodes and agents; "": none
     char traceparent[56];    // so does the trace that its user is in (W3C); "": none
     struct nl_rpc_tls tls;   // strings borrowed; used when ca_file is set
+    bool insecure;           // without TLS, even addresses outside this machine may be contacted
     char tracestate[NL_TRACESTATE_SIZE];  // sent with `traceparent`; "": none
     // Nodes beside those of `addresses`, which are tried after them. What the nodes say of each
     // other is kept there when a client ends.
@@ -68,6 +69,13 @@ struct nl_client_error {
     char text[768];                        // without the "failed: " or "unknown: " of the wire
     char next[300];                        // what to do; "": as for every such error
 };
+
+// Whether HOST:PORT is on loopback. Only "localhost" counts as a name, because DNS can change.
+bool nl_client_is_loopback(const char *address);
+// Whether the client may connect to this address. Requests contain tokens and other secrets, so a
+// connection without TLS must stay on this machine, unless the target is `insecure`.
+bool nl_client_may_contact(const struct nl_client_target *target, const char *address,
+                           struct nl_client_error *ret_error);
 
 enum nl_client_repeat {
     NL_CLIENT_READ,        // again on any node

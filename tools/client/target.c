@@ -7,9 +7,13 @@
 
 #include "common/base/err.h"
 #include "common/base/secret.h"
+#include "common/base/text.h"
 #include "common/config/config.h"
 #include "common/config/textfile.h"
+#include "common/net/proxy.h"
+#include "common/net/url.h"
 #include "common/proto/names.h"
+#include "tools/client/errors.h"
 #include "tools/client/internal.h"
 
 enum { TOKEN_FILE_MAX = 64 * 1024 };
@@ -20,6 +24,32 @@ bool nl_client_target_has(const struct nl_client_target *target, const char *add
             return true;
         }
     }
+    return false;
+}
+
+bool nl_client_is_loopback(const char *address) {
+    char text[sizeof "http://" + NL_CLIENT_ADDRESS_SIZE];
+    struct nl_url url;
+    nl_text_format(text, sizeof text, "http://%s", address);
+    return nl_url_parse(text, &url) && url.path[0] == '\0' && nl_url_is_loopback(&url);
+}
+
+bool nl_client_may_contact(const struct nl_client_target *target, const char *address,
+                           struct nl_client_error *ret_error) {
+    const char *proxy = nl_proxy_address();
+    bool is_local = nl_client_is_loopback(address);
+    if (target->tls.ca_file != NULL || target->insecure ||
+        (is_local && (proxy == NULL || nl_client_is_loopback(proxy)))) {
+        return true;
+    }
+    nl_client_not_connected(address, ret_error);
+    ret_error->unverified = true;
+    nl_text_format(ret_error->text, sizeof ret_error->text,
+                   "no CA certificate is set, so your token would be sent unencrypted to %s%s",
+                   is_local ? "the proxy " : "", is_local ? proxy : address);
+    nl_text_format(ret_error->next, sizeof ret_error->next,
+                   "set NODELINK_CACERT to the cluster's ca.pem; for a cluster without TLS, add "
+                   "--insecure");
     return false;
 }
 

@@ -19,7 +19,7 @@ struct nl_copy_options {
     uint64_t patience_ms;
     uint64_t wait_for_agent_ms;  // 0: fail immediately if the agent is disconnected
     struct nl_arg_list labels, excludes;
-    const char *hosts_from;
+    struct nl_arg_list hosts_from;
     bool dry_run;
 };
 

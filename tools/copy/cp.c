@@ -25,11 +25,11 @@ static const struct nl_arg ARGS[] = {
     {"recursive", 'r', NL_ARG_BOOL, ARG(recursive), NULL, NULL,
      "Ignored; accepted for compatibility with scp"},
     {"mode", 0, NL_ARG_STRING, ARG(mode), "OCTAL", NULL, "Set the mode of the copied files"},
-    {"owner", 0, NL_ARG_STRING, ARG(owner), "USER[:GROUP]", NL_ARG_OPTIONAL,
+    {"owner", 0, NL_ARG_STRING, ARG(owner), "USER[:GROUP]", NULL,
      "Set the owner of the copied files, links and new directories"},
     {"exclude", 0, NL_ARG_LIST, ARG(excludes), "PATTERN", NULL,
      "Leave out the files and directories that match this rsync pattern, such as .git or '*.log'"},
-    NL_RUN_AS_ARG(ARG(as_user), NL_ARG_OPTIONAL),
+    NL_RUN_AS_ARG(ARG(as_user)),
     {"label", 'l', NL_ARG_LIST, ARG(labels), "KEY=VALUE", NULL,
      "Select all agents with this label; write the remote side as :PATH"},
     {"all", 0, NL_ARG_BOOL, ARG(all), NULL, NULL,
@@ -194,7 +194,7 @@ static int start_copy(struct nl_cli *cli, const struct nl_operands *operands,
     const char *agent = NULL;
     char **items = operands->items;
     size_t n = operands->count;
-    bool flags = o->all || o->labels.count > 0 || o->hosts_from != NULL;
+    bool flags = o->all || o->labels.count > 0 || o->hosts_from.count > 0;
     // An operand such as 'web-[1-3]:/srv/' could also be a local path. It counts as a selector of
     // several agents only if no other operand is remote.
     enum side side = flags ? FLAGS : ONE;

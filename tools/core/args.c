@@ -25,6 +25,15 @@ static int list_add(struct nl_arg_list *list, const char *value) {
     return NL_OK;
 }
 
+bool nl_arg_list_any(const struct nl_arg_list *list, bool (*matches)(const char *item)) {
+    for (size_t i = 0; i < list->count; i++) {
+        if (matches(list->items[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 // "a|b|c" lists the only values; anything else is just a name for --help.
 static bool is_choice(const struct nl_arg *arg, const char *value) {
     if (arg->value == NULL || strchr(arg->value, '|') == NULL) {
@@ -93,7 +102,7 @@ int nl_args_init(const struct nl_arg_set *set) {
             if (rc != NL_OK) {
                 return rc;
             }
-        } else if (arg->type != NL_ARG_STRING && arg->type != NL_ARG_LIST) {
+        } else {
             *(uint64_t *)field(set, arg) = NL_ARG_NONE;
         }
     }

@@ -12,7 +12,7 @@
 
 enum nl_arg_type {
     NL_ARG_BOOL,      // bool
-    NL_ARG_STRING,    // const char *, borrowed from argv; NULL when not given
+    NL_ARG_STRING,    // const char *, borrowed from argv; NULL when not given; never empty
     NL_ARG_TEXT,      // as NL_ARG_STRING, and an empty value is an ordinary one
     NL_ARG_LIST,      // struct nl_arg_list; each occurrence adds one
     NL_ARG_U64,       // uint64_t
@@ -27,14 +27,11 @@ enum nl_arg_type {
 // becomes 1, the least.
 uint64_t nl_arg_given(uint64_t value);
 
-// An unset shell variable leaves a value empty, so an empty string or list item is refused. With
-// this as the flag's `fallback`, it causes a warning and counts as if the flag was left out.
-#define NL_ARG_OPTIONAL ""
-
 struct nl_arg_list {
     const char **items;  // the array is owned, the strings are argv's
     size_t count;
 };
+bool nl_arg_list_any(const struct nl_arg_list *list, bool (*matches)(const char *item));
 
 struct nl_arg {
     const char *name;  // without the dashes; NULL ends a table

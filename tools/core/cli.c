@@ -21,7 +21,7 @@
 #include "common/proto/temporary.h"
 #include "common/term/escape.h"
 #include "tools/core/complete.h"
-#include "tools/core/env_typos.h"
+#include "tools/core/flag_checks.h"
 #include "tools/core/help.h"
 #include "tools/core/hints.h"
 #include "tools/core/lookup.h"
@@ -48,7 +48,8 @@ const struct nl_arg NL_GLOBAL_ARGS[] = {
     {"timeout", 0, NL_ARG_DURATION, ARG(timeout_ms), "DURATION", NULL,
      "Time limit for each request to the cluster, including retries on other nodes (default: 10s)"},
     {"insecure", 0, NL_ARG_BOOL, ARG(insecure), NULL, NULL,
-     "Connect without TLS, even if NODELINK_CACERT is set"},
+     "Connect without TLS, even if NODELINK_CACERT is set. Your token is then sent unencrypted. "
+     "A cluster without TLS needs this flag, unless its addresses are on loopback"},
     {"strict", 0, NL_ARG_BOOL, ARG(strict), NULL, NULL,
      "Also refuse the likely mistakes that normally cause only a warning. Commands that change "
      "nothing still only warn (default: $NODELINK_STRICT)"},
@@ -405,6 +406,7 @@ static int run_parsed(struct nl_cli *cli, const struct nl_command *command,
         return NL_EXIT_OK;
     }
     char full_id[NL_ID_SIZE];
+    struct nl_joined_checks checks = {};
     cli->command = command;
     if (nl_output_is_ansible(cli) && !command->has_ansible_output) {
         return nl_cli_usage(cli, "-o ansible works only with nodelink agent list");
@@ -414,18 +416,16 @@ static int run_parsed(struct nl_cli *cli, const struct nl_command *command,
     rc = rc == NL_EXIT_OK ? check_assignments(cli, command, operands) : rc;
     rc = rc == NL_EXIT_OK ? check_filters(cli, operands) : rc;
     rc = rc == NL_EXIT_OK ? nl_warnings_setup(cli) : rc;
-    if (rc == NL_EXIT_OK && !command->local) {
-        rc = nl_target_load(cli);
-        int typos = nl_env_typos_warn(cli, rc == NL_EXIT_OK);
-        rc = rc == NL_EXIT_OK ? typos : rc;
-    }
-    rc = rc == NL_EXIT_OK ? nl_warnings_check_repeats(cli, repeats) : rc;
-    rc = rc == NL_EXIT_OK ? nl_warnings_check_flags(cli, operands, options) : rc;
+    rc = rc == NL_EXIT_OK ? nl_flags_refuse_empty(cli, operands) : rc;
+    rc = rc == NL_EXIT_OK && !command->local ? nl_target_load(cli) : rc;
+    rc = rc == NL_EXIT_OK ? nl_flags_check_repeats(cli, operands, repeats) : rc;
+    rc = rc == NL_EXIT_OK ? nl_flags_join_checks(cli, operands, options, &checks) : rc;
     if (rc == NL_EXIT_OK && !command->local) {
         rc = expand_ids(cli, operands, options, full_id);
     }
     rc = rc == NL_EXIT_OK ? command->run(cli, operands, options) : rc;
     cli->id = NULL;
+    nl_joined_checks_close(&checks);
     return rc;
 }
 
@@ -500,7 +500,8 @@ static int dispatch(struct nl_cli *cli, int argc, char **argv) {
         cli->command = command;
         const struct nl_operands all = {.command = argv + words,
                                         .n_command = (size_t)(argc - words)};
-        return command->run(cli, &all, NULL);
+        int rc = nl_flags_check_repeats(cli, &all, &repeats);
+        return rc == NL_EXIT_OK ? command->run(cli, &all, NULL) : rc;
     }
     return run_command(cli, command, argc - words, argv + words, &repeats);
 }

@@ -4,8 +4,9 @@
 
 #include "tools/core/cli.h"
 
-// Warns about a variable whose name is close to a known one that is not set. Without a target, the
-// command has failed already, and the warning may explain why. Returns an exit code.
-int nl_env_typos_warn(const struct nl_cli *cli, bool has_target);
+// Reports a variable whose name is close to a known one that is not set, and refuses the command if
+// a saved cluster or token takes its place. Without a target, the command has failed already, and
+// the warning may explain why. Returns an exit code.
+int nl_env_typos_check(const struct nl_cli *cli, bool has_target);
 
 #endif

@@ -1,6 +1,5 @@
 #include "tools/core/target.h"
 
-#include <nodelink/v1/control.pb-c.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,10 +13,10 @@
 #include "common/json/jwt_parts.h"
 #include "common/net/dns.h"
 #include "common/net/proxy.h"
-#include "common/proto/users.h"
 #include "common/tls/tls_files.h"
 #include "common/trace/traceparent.h"
 #include "tools/client/github_token.h"
+#include "tools/core/env_typos.h"
 
 enum { ERROR_MAX = 768 };
 
@@ -78,8 +77,26 @@ static int load_default_context(struct nl_cli *cli) {
     return rc;
 }
 
+bool nl_target_is_named(const struct nl_cli *cli) {
+    return cli->cluster != NULL || cli->address_flag != NULL ||
+           nl_environment("NODELINK_CLUSTER") != NULL || nl_environment("NODELINK_ADDR") != NULL;
+}
+
+// A script that failed to fill a variable must not continue with another cluster or identity.
+static int refuse_if_empty(const struct nl_cli *cli, const char *name, const char *fallback) {
+    return getenv(name) != NULL && nl_environment(name) == NULL
+               ? nl_cli_usage(cli, "%s is empty; set the variable, or unset it to use %s", name,
+                              fallback)
+               : NL_EXIT_OK;
+}
+
 // Loads the named or default context into cli->known.
 static int load_context(struct nl_cli *cli) {
+    if (!nl_target_is_named(cli) &&
+        (refuse_if_empty(cli, "NODELINK_CLUSTER", "the default cluster") != NL_EXIT_OK ||
+         refuse_if_empty(cli, "NODELINK_ADDR", "the default cluster") != NL_EXIT_OK)) {
+        return NL_EXIT_USAGE;
+    }
     char error[ERROR_MAX];
     const char *name = cli->cluster != NULL ? cli->cluster : nl_environment("NODELINK_CLUSTER");
     if (name == NULL) {
@@ -228,47 +245,11 @@ static bool variable_overrides_context(const struct nl_cli *cli, const char *tok
            (nl_context_uses_login(&cli->known) && nl_target_is_jwt(token));
 }
 
-// Returns the name of a variable for a token that is set but empty, or NULL.
-static const char *find_empty_token_variable(void) {
-    static const char *const NAMES[] = {"NODELINK_TOKEN", NL_GITHUB_AUDIENCE};
-    for (size_t i = 0; i < sizeof NAMES / sizeof *NAMES; i++) {
-        if (getenv(NAMES[i]) != NULL && nl_environment(NAMES[i]) == NULL) {
-            return NAMES[i];
-        }
-    }
-    return NULL;
-}
-
-// A CI job whose own token is missing must not continue with the login of another job. Only the
-// cluster knows whose login it is.
-static int check_saved_login(struct nl_cli *cli) {
-    static const Nodelink__V1__WhoAmIRequest REQUEST = NODELINK__V1__WHO_AM_IREQUEST__INIT;
-    const struct nl_client_call call = {
-        .method = "WhoAmI", .request = &REQUEST.base, .stale = true};
-    const char *empty = find_empty_token_variable();
-    struct nl_client_error error;
-    if (empty == NULL || !nl_context_uses_login(&cli->known)) {
-        return NL_EXIT_OK;
-    }
-    Nodelink__V1__WhoAmIReply *who = nl_cli_try(cli, NULL, &call, &error);
-    nl_cli_disconnect(cli);
-    if (who == NULL && strcmp(cli->command->name, "status") == 0) {
-        return NL_EXIT_OK;  // it changes nothing, and has its own exit codes for this failure
-    }
-    if (who == NULL) {
-        char what[100];
-        snprintf(what, sizeof what, "check the saved login, because %s is empty", empty);
-        return nl_cli_fail_call(cli, &error, what);
-    }
-    int rc = NL_EXIT_OK;
-    if (nl_name_issuer_len(who->user) > 0) {
-        rc = nl_cli_usage(cli,
-                          "%s is empty, and the saved login belongs to the CI identity %s, which "
-                          "may be another job; set the variable, or unset it to use that login",
-                          empty, who->user);
-    }
-    nl_rpc_message_free(&who->base);
-    return rc;
+// Refuses an empty variable that would otherwise have replaced the saved token.
+static int check_token_variables(const struct nl_cli *cli) {
+    bool is_overridden = cli->cluster != NULL && !nl_context_uses_login(&cli->known);
+    int rc = is_overridden ? NL_EXIT_OK : refuse_if_empty(cli, "NODELINK_TOKEN", "the saved token");
+    return rc == NL_EXIT_OK ? refuse_if_empty(cli, NL_GITHUB_AUDIENCE, "the saved token") : rc;
 }
 
 static int load_token(struct nl_cli *cli) {
@@ -287,13 +268,10 @@ static int load_token(struct nl_cli *cli) {
         rc = request_github_token(cli, audience);
     } else if (cli->known.token_file != NULL) {
         from = cli->known.token_file;
-        rc = read_token(cli, from);
+        rc = check_token_variables(cli);
+        rc = rc == NL_EXIT_OK ? read_token(cli, from) : rc;
     }
-    if (rc != NL_EXIT_OK || from == NULL) {
-        return rc;
-    }
-    rc = check_token(cli, from);
-    return rc == NL_EXIT_OK && from == cli->known.token_file ? check_saved_login(cli) : rc;
+    return rc == NL_EXIT_OK && from != NULL ? check_token(cli, from) : rc;
 }
 
 // ---- TLS -----------------------------------------------------------------------
@@ -334,6 +312,17 @@ static int load_tls(struct nl_cli *cli) {
         cli->target.tls.server_name = cli->known.server_name;
     }
     return check_tls(cli, paths, from);
+}
+
+int nl_target_require_tls(const struct nl_cli *cli) {
+    for (size_t i = 0; i < cli->target.n_addresses; i++) {
+        struct nl_client_error error;
+        if (!nl_client_may_contact(&cli->target, cli->target.addresses[i], &error)) {
+            nl_cli_error(cli, "USAGE", error.next, "%s", error.text);
+            return NL_EXIT_USAGE;
+        }
+    }
+    return NL_EXIT_OK;
 }
 
 // ---- proxy ---------------------------------------------------------------------
@@ -402,12 +391,16 @@ int nl_target_load_connection(struct nl_cli *cli) {
     }
     choose_request_id(cli);
     choose_trace(cli);
+    cli->target.insecure = cli->insecure;
     return cli->insecure ? NL_EXIT_OK : load_tls(cli);
 }
 
 int nl_target_load(struct nl_cli *cli) {
     int rc = nl_target_load_connection(cli);
-    return rc == NL_EXIT_OK ? load_token(cli) : rc;
+    rc = rc == NL_EXIT_OK ? nl_target_require_tls(cli) : rc;
+    rc = rc == NL_EXIT_OK ? load_token(cli) : rc;
+    int typos = nl_env_typos_check(cli, rc == NL_EXIT_OK);
+    return rc == NL_EXIT_OK ? typos : rc;
 }
 
 void nl_target_close(struct nl_cli *cli) {

@@ -9,8 +9,12 @@
 int nl_target_load(struct nl_cli *cli);
 // Returns whether the token, which may be NULL, is a JWT.
 bool nl_target_is_jwt(const char *token);
-// Like nl_target_load, but does not load a token.
+// Like nl_target_load, but loads no token, and does not require a CA yet.
 int nl_target_load_connection(struct nl_cli *cli);
+// Refuses a target that nl_client_may_contact does not allow. Returns an exit code.
+int nl_target_require_tls(const struct nl_cli *cli);
+// Returns whether a flag or a variable chooses the cluster, so that no default applies.
+bool nl_target_is_named(const struct nl_cli *cli);
 // Returns the name of the loaded context, or NULL if none was loaded.
 const char *nl_target_cluster_name(const struct nl_cli *cli);
 // Whether all addresses of the target are among those of the context.

@@ -14,8 +14,6 @@
 #include "common/json/warnings.h"
 #include "common/proto/messages.h"
 #include "common/term/escape.h"
-#include "tools/client/github_token.h"
-#include "tools/core/target.h"
 
 int nl_warnings_setup(struct nl_cli *cli) {
     const char *variable = nl_environment("NODELINK_STRICT");
@@ -291,124 +289,6 @@ void *nl_warnings_send_change(const struct nl_cli *cli, const struct nl_client_c
     struct nl_client_call checked = *call;
     checked.request = &copy.base;
     return nl_cli_call(cli, &checked, what, ret_exit);
-}
-
-// ---- repeated flags ------------------------------------------------------------
-
-static bool is_edit_command(const struct nl_command *command) {
-    return nl_args_find(command->args, "set") != NULL &&
-           nl_args_find(command->args, "unset") != NULL;
-}
-
-static bool changes_nothing(const struct nl_command *command) {
-    static const char *const VERBS[] = {
-        "list",      "show",   "follow",  "logs",     "failures",   "history",
-        "recording", "ps",     "inspect", "images",   "stats",      "events",
-        "status",    "verify", "whoami",  "mappings", "audit",      "upgrade-check",
-        "can",       "export", "version", "manual",   "ssh-config", "completion",
-        NULL};
-    const char *space = strrchr(command->name, ' ');
-    return nl_text_is_listed(space != NULL ? space + 1 : command->name, VERBS);
-}
-
-// The warning has no values, because a command or URL can contain a secret.
-int nl_warnings_check_repeats(struct nl_cli *cli, const struct nl_arg_repeats *repeats) {
-    struct nl_mistakes found = nl_warnings_begin(cli);
-    char names[NL_MISTAKE_TEXT_SIZE / 2] = "", text[NL_MISTAKE_TEXT_SIZE];
-    for (size_t i = 0; i < repeats->count; i++) {
-        const char *name = repeats->items[i].arg->name;
-        bool is_joined = is_edit_command(cli->command) && strcmp(name, "batch") == 0;
-        size_t len = strlen(names);
-        if (repeats->items[i].differs && !is_joined) {
-            snprintf(names + len, sizeof names - len, "%s--%s", len > 0 ? ", " : "", name);
-        }
-    }
-    if (names[0] == '\0') {
-        return NL_EXIT_OK;
-    }
-    snprintf(text, sizeof text, "only the last value counts for a flag that is given twice: %s",
-             names);
-    nl_mistakes_add(&found, NL_RULE_REPEATED_FLAG, NL_MISTAKE_HARMFUL, "flags", text,
-                    "give each flag once");
-    if (changes_nothing(cli->command)) {
-        return nl_warnings_report(cli, &found, NL_WARN_OF_READ);
-    }
-    return nl_warnings_report(cli, &found, cli->command->local ? NL_WARN_OF_SAVE : NL_WARN_OF_WORK);
-}
-
-// ---- empty values --------------------------------------------------------------
-
-const char *const NL_REMOVABLE_FLAGS[] = {"check", "verify",   "before", "after", "reboot-if",
-                                          "lock",  "batch-by", "notify", NULL};
-
-static void add_empty_retry_flag(const char *name, struct nl_mistakes *found) {
-    char text[NL_MISTAKE_TEXT_SIZE], fix[NL_MISTAKE_TEXT_SIZE];
-    snprintf(text, sizeof text,
-             "the value of --%s is empty, as if a variable was not set, which removes this setting "
-             "from the retry",
-             name);
-    snprintf(fix, sizeof fix, "set the variable, or write --unset %s", name);
-    nl_mistakes_add(found, NL_RULE_EMPTY_VALUE, NL_MISTAKE_HARMFUL, "flags", text, fix);
-}
-
-static bool is_optional(const struct nl_cli *cli, const struct nl_arg *arg,
-                        const struct nl_operands *operands) {
-    if (strcmp(arg->name, "record") == 0) {  // a new session must not lose its recording
-        return strcmp(cli->command->name, "attach") == 0 || nl_args_was_typed(operands, "detach") ||
-               nl_args_was_typed(operands, "dry-run");
-    }
-    return arg->fallback != NULL && arg->fallback[0] == '\0';
-}
-
-// An empty variable counts as unset, so a saved context decides the cluster or the user instead.
-static void find_empty_variables(const struct nl_cli *cli, struct nl_mistakes *found) {
-    static const char *const NAMES[] = {"NODELINK_CLUSTER", "NODELINK_ADDR", "NODELINK_TOKEN",
-                                        NL_GITHUB_AUDIENCE, NULL};
-    bool uses_context = cli->cluster == NULL && cli->known.addresses != NULL;
-    for (const char *const *name = NAMES; uses_context && *name != NULL; name++) {
-        char text[NL_MISTAKE_TEXT_SIZE];
-        if (getenv(*name) != NULL && nl_environment(*name) == NULL) {
-            snprintf(text, sizeof text, "%s is empty, so the saved cluster's setting applies",
-                     *name);
-            nl_mistakes_add(found, NL_RULE_EMPTY_VALUE, NL_MISTAKE_MINOR, "flags", text,
-                            "set the variable, or unset it");
-        }
-    }
-}
-
-int nl_warnings_check_flags(struct nl_cli *cli, const struct nl_operands *operands, void *options) {
-    struct nl_mistakes found = nl_warnings_begin(cli);
-    // `edit` refuses empty values itself, and names the field for --unset.
-    bool is_edit = is_edit_command(cli->command);
-    for (size_t i = 0; !is_edit && i < operands->n_flags; i++) {
-        const char *value = operands->flags[i].value;
-        const struct nl_arg *arg = nl_args_find(cli->command->args, operands->flags[i].name);
-        if (value == NULL || value[0] != '\0' || arg->type == NL_ARG_TEXT) {
-            continue;
-        }
-        if (nl_args_was_typed(operands, "retry-failed") &&
-            nl_text_is_listed(arg->name, NL_REMOVABLE_FLAGS)) {
-            add_empty_retry_flag(arg->name, &found);
-            continue;
-        }
-        char text[NL_MISTAKE_TEXT_SIZE];
-        snprintf(text, sizeof text, "the value of --%s is empty, as if a variable was not set",
-                 arg->name);
-        if (!is_optional(cli, arg, operands)) {
-            return nl_cli_usage(cli, "%s; set the variable, or leave the flag out", text);
-        }
-        const char **string = (void *)((char *)options + arg->offset);
-        if (arg->type == NL_ARG_STRING && *string == value) {
-            *string = NULL;
-        }
-        nl_mistakes_add(&found, NL_RULE_EMPTY_VALUE, NL_MISTAKE_HARMFUL, "flags", text,
-                        "set the variable, or leave the flag out");
-    }
-    find_empty_variables(cli, &found);
-    int rc =
-        nl_warnings_report(cli, &found, cli->command->local ? NL_WARN_OF_SAVE : NL_WARN_OF_WORK);
-    cli->warned = 0;  // the command itself can have an empty value too
-    return rc;
 }
 
 int nl_warnings_check_definition(struct nl_cli *cli, const ProtobufCMessage *definition,

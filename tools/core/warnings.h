@@ -35,13 +35,6 @@ int nl_warnings_report_of_node(struct nl_cli *cli, Nodelink__V1__Warning *const 
 // Writes the node's rules that are neither off nor reported yet, and returns their number.
 size_t nl_warnings_to_confirm(const struct nl_cli *cli, char *names[NL_RULE_COUNT]);
 
-// Applies the rule repeated-flag. Returns an exit code.
-int nl_warnings_check_repeats(struct nl_cli *cli, const struct nl_arg_repeats *repeats);
-// The inherited flags that --unset or an empty value removes from a retry, ended by NULL.
-extern const char *const NL_REMOVABLE_FLAGS[];
-// Applies the rule for empty values (NL_ARG_OPTIONAL) to the command's flags, and reports empty
-// environment variables that choose the cluster or the user. Returns an exit code.
-int nl_warnings_check_flags(struct nl_cli *cli, const struct nl_operands *operands, void *options);
 // Checks a group, job or schedule that is about to be saved. `old` is the stored one, or NULL.
 // Returns an exit code.
 int nl_warnings_check_definition(struct nl_cli *cli, const ProtobufCMessage *definition,

@@ -17,7 +17,7 @@ struct options {
 static const struct nl_arg ARGS[] = {
     {"output", 0, NL_ARG_STRING, offsetof(struct options, output), "FILE", NULL,
      "Archive to write (default: ./nodelink-debug-TIME.tar.gz)"},
-    {"settings", 0, NL_ARG_LIST, offsetof(struct options, settings), "FILE", NL_ARG_OPTIONAL,
+    {"settings", 0, NL_ARG_LIST, offsetof(struct options, settings), "FILE", NULL,
      "Include this node or agent configuration file (default: nodelinkd.conf and agent.conf in "
      "/etc/nodelink)"},
     {0},

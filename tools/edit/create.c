@@ -75,7 +75,7 @@ static const struct nl_arg SET_ARGS[] = {
      "$NODELINK_PARAM_NAME"},
     {"choice", 0, NL_EDIT_MANY, "NAME=VALUE,...", NULL,
      "Declare a parameter that accepts only these values"},
-    {"on", 0, NL_EDIT_ONE, "AGENTS", NL_ARG_OPTIONAL,
+    {"on", 0, NL_EDIT_ONE, "AGENTS", NULL,
      "Agents that the job may run on. 'nodelink job run NAME' uses all of them unless you select "
      "fewer (default: any agent, which you must then name for each run)"},
     {"step", 0, NL_EDIT_MANY, "JOB", NULL,
@@ -170,7 +170,7 @@ const struct nl_command NL_CMD_JOB_SET = {
 static const struct nl_arg ADD_ARGS[] = {
     {"cron", 0, NL_EDIT_ONE, "LINE", NULL,
      "Cron expression: minute, hour, day of month, month, day of week"},
-    {"timezone", 0, NL_EDIT_ONE, "NAME", NL_ARG_OPTIONAL,
+    {"timezone", 0, NL_EDIT_ONE, "NAME", NULL,
      "Time zone of --cron and --at, such as Europe/Berlin or UTC+2 (default: UTC for --cron, local "
      "time for --at)"},
     {"every", 0, NL_ARG_DURATION, NL_EDIT_OPTION(every_ms), "DURATION", NULL,

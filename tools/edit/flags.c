@@ -416,7 +416,7 @@ static bool is_overridden(const struct nl_fields *fields, const struct nl_operan
            nl_args_find(fields->cli->command->args, name)->type != NL_ARG_LIST;
 }
 
-// A new definition gets here only with a flag whose empty value is the same as no flag.
+// A new definition gets here only with an empty text, such as that of --about.
 static int apply_empty_value(const struct nl_fields *fields, const struct nl_edit_flag *flag) {
     if (flag->of_hooks) {
         return nl_cli_usage(fields->cli, "--%s: the value is empty", flag->name);

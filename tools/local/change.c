@@ -16,7 +16,7 @@ struct options {
 static const struct nl_arg ADD_ARGS[] = {
     {"dir", 0, NL_ARG_STRING, offsetof(struct options, dir), "DIR", NULL,
      "Directory of the local cluster (required)"},
-    {"replaces", 0, NL_ARG_STRING, offsetof(struct options, replaces), "NAME", NL_ARG_OPTIONAL,
+    {"replaces", 0, NL_ARG_STRING, offsetof(struct options, replaces), "NAME", NULL,
      "Remove the node with this name as soon as the new node counts toward the quorum"},
     {"timeout", 0, NL_ARG_DURATION, offsetof(struct options, timeout_ms), "DURATION", NULL,
      "Time limit (default: 60s)"},

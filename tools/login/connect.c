@@ -305,5 +305,6 @@ int nl_login_connect(struct nl_login *login, const char *addresses) {
         nl_environment("NODELINK_ADDR") == NULL) {
         return nl_cli_usage(cli, "no cluster is configured; name a node: nodelink login ADDRESS");
     }
-    return rc == NL_EXIT_OK ? choose_ca(login) : rc;
+    rc = rc == NL_EXIT_OK ? choose_ca(login) : rc;
+    return rc == NL_EXIT_OK ? nl_target_require_tls(cli) : rc;
 }

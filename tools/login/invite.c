@@ -20,7 +20,7 @@ struct options {
 
 #define ARG(f) offsetof(struct options, f)
 static const struct nl_arg ARGS[] = {
-    {"role", 'r', NL_ARG_LIST, ARG(roles), "ROLE[,...]", NL_ARG_OPTIONAL,
+    {"role", 'r', NL_ARG_LIST, ARG(roles), "ROLE[,...]", NULL,
      "Roles of the user. Required for a new user. For an existing user, these roles replace the "
      "current ones"},
     {"expires", 0, NL_ARG_DURATION, ARG(expires_ms), "DURATION", "1d",
@@ -95,11 +95,6 @@ static int print_login_link(const struct nl_cli *cli, json_t *json,
     return NL_EXIT_OK;
 }
 
-static bool is_loopback(const char *address) {
-    return strncmp(address, "localhost:", 10) == 0 || strncmp(address, "127.", 4) == 0 ||
-           strncmp(address, "[::1]:", 6) == 0;
-}
-
 // Returns true if the login command should name the addresses that this client uses, instead of
 // those in the reply. An address that is not a node's may be the only one that users can reach. A
 // loopback address is useless to others, so it is the last resort.
@@ -112,7 +107,7 @@ static bool prefers_own_addresses(const struct nl_client_target *target,
     if (is_public) {
         return false;
     }
-    if (is_loopback(target->addresses[0])) {
+    if (nl_client_is_loopback(target->addresses[0])) {
         return nl_firewall_hides_nodes(target->addresses, target->n_addresses, reply->servers,
                                        reply->n_servers);
     }

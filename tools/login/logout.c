@@ -6,6 +6,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "tools/core/commands.h"
+#include "tools/core/env_typos.h"
 #include "tools/core/target.h"
 #include "tools/login/login.h"
 
@@ -29,6 +30,9 @@ static int revoke_token(struct nl_cli *cli, bool force, bool *ret_revoked) {
     if (rv != NL_OK) {
         return force ? NL_EXIT_OK
                      : nl_cli_usage(cli, "token file %s: %s", file, nl_fs_secret_problem(file, rv));
+    }
+    if (!force && nl_target_require_tls(cli) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
     }
     ProtobufCMessage *reply = nl_login_call(cli, "Logout", &request.base, &error);
     // UNAUTHENTICATED means that the token is invalid, unless the node demanded a client
@@ -57,6 +61,7 @@ static int run_logout(struct nl_cli *cli, const struct nl_operands *operands, co
     bool revoked = false;
     (void)operands;
     int rc = nl_target_load_connection(cli);
+    rc = rc == NL_EXIT_OK ? nl_env_typos_check(cli, true) : rc;
     if (rc != NL_EXIT_OK) {
         return rc;
     }

@@ -19,16 +19,22 @@ static const struct nl_arg ARGS[] = {
 
 static int open_link(const struct nl_cli *cli, const Nodelink__V1__CreateBrowserCodeReply *reply,
                      bool print) {
+    struct nl_url url;
+    bool is_url = nl_url_parse(reply->web_url, &url);
+    if (is_url && !url.https && !nl_url_is_loopback(&url) && !cli->insecure) {
+        return nl_login_fail(cli, "FAILED_PRECONDITION",
+                             "set public-url on the nodes to an https address; for a cluster "
+                             "without TLS, add --insecure",
+                             "the web UI at %s would send your token unencrypted", reply->web_url);
+    }
     char *link = NULL;
     if (asprintf(&link, "%s/#/login?code=%s", reply->web_url, reply->code) < 0) {
         return nl_login_fail(cli, "INTERNAL", NULL, "out of memory");
     }
     json_t *json = json_pack("{s:s, s:I}", "link", link, "valid_ms", (json_int_t)reply->valid_ms);
-    struct nl_url url;
     if (nl_output_value(cli, json)) {
         // With JSON output, the calling script opens the link itself.
-    } else if (!print && nl_oidc_has_browser() && nl_url_parse(reply->web_url, &url) &&
-               nl_open_browser(link)) {
+    } else if (!print && nl_oidc_has_browser() && is_url && nl_open_browser(link)) {
         nl_cli_confirm(cli, "Opening %s in your browser. If nothing appears, add --print.",
                        reply->web_url);
     } else {

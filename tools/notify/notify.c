@@ -385,9 +385,8 @@ static const struct nl_arg ADD_ARGS[] = {
     {"ca-file", 0, NL_ARG_STRING, ARG(ca_file), "FILE", NULL,
      "File with the CA certificates that verify the webhook's server (default: the system CAs of "
      "the node)"},
-    {"job", 'j', NL_ARG_STRING, ARG(job), "JOB", NL_ARG_OPTIONAL,
-     "Run this saved job for each message"},
-    {"on", 0, NL_ARG_STRING, ARG(selection), "AGENTS", NL_ARG_OPTIONAL,
+    {"job", 'j', NL_ARG_STRING, ARG(job), "JOB", NULL, "Run this saved job for each message"},
+    {"on", 0, NL_ARG_STRING, ARG(selection), "AGENTS", NULL,
      "Agents that may run --job; the cluster picks one that is connected"},
     {"watch-agents", 0, NL_ARG_BOOL, ARG(watch_agents), NULL, NULL,
      "Report when agents are lost or reconnect"},

@@ -138,7 +138,7 @@ const struct nl_command NL_CMD_ATTACH = {
 enum { UNATTENDED_MS = 60000 };
 
 static const struct nl_arg RECORDING_ARGS[] = {
-    {"agent", 0, NL_ARG_STRING, NL_RUN_OPTION(agent), "AGENT", NL_ARG_OPTIONAL,
+    {"agent", 0, NL_ARG_STRING, NL_RUN_OPTION(agent), "AGENT", NULL,
      "Agent on which the session ran; needed after the session's task has expired"},
     {"wait-for-agent", 0, NL_ARG_STRING, NL_RUN_OPTION(wait_for_agent), "DURATION", "0s",
      "How long to wait for a disconnected or paused agent"},

@@ -58,7 +58,7 @@ int nl_run_check_input(const struct nl_cli *cli, const struct nl_run_options *o)
     if (o->private_output) {
         return refuse_private(cli);
     }
-    if (reads_stdin(o->hosts_from)) {
+    if (nl_arg_list_any(&o->hosts_from, reads_stdin)) {
         return nl_cli_usage(cli,
                             "standard input can supply either the agents or the input of -i, not "
                             "both; give --hosts-from a file");

@@ -9,7 +9,6 @@
 #include "common/config/relative_time.h"
 #include "common/config/timezone.h"
 #include "tools/core/resources.h"
-#include "tools/core/warnings.h"
 #include "tools/run/run.h"
 
 enum {
@@ -109,17 +108,6 @@ int nl_run_read_at(const struct nl_cli *cli, const char *at, const char *zone, u
     }
     if (rv == NL_OK) {
         return NL_EXIT_OK;
-    }
-    if (rv == NL_EGAP && zone == NULL && nl_parse_time(at, ret_ms, &(bool){false}) == NL_OK) {
-        struct nl_cli reporter = *cli;
-        struct nl_mistakes found = nl_warnings_begin(cli);
-        nl_mistakes_add(&found, NL_RULE_IMPOSSIBLE_TIME, NL_MISTAKE_MINOR, "at_ms",
-                        "--at: your time zone skips this time when its clocks go forward",
-                        "choose another time");
-        if (nl_warnings_report(&reporter, &found, NL_WARN_OF_SAVE) != NL_EXIT_OK) {
-            return NL_EXIT_USAGE;
-        }
-        rv = NL_EINVAL;  // parse_deadline reads it, and prints the resulting time
     }
     if (rv == NL_EGAP) {
         return nl_cli_usage(cli, "--at %s: %s skips this time when its clocks go forward", at,

@@ -65,7 +65,8 @@ static bool is_standard_input(const char *path) {
 static bool has_use_for_input(const struct nl_cli *cli, const struct nl_run_plan *plan) {
     const struct nl_run_options *o = plan->options;
     bool used = o->interactive || o->tty || o->no_input || plan->script.len > 0 ||
-                is_standard_input(o->hosts_from) || is_standard_input(cli->token_file);
+                nl_arg_list_any(&o->hosts_from, is_standard_input) ||
+                is_standard_input(cli->token_file);
     for (size_t i = 0; !used && i < o->secrets.count; i++) {
         const char *equals = strchr(o->secrets.items[i], '=');
         used = equals != NULL && is_standard_input(equals + 1);

@@ -32,8 +32,8 @@ struct nl_run_options {
     uint64_t keep_ms;
     // Which agents.
     bool all, retry_unknown, overwrite_newer;
-    const char *hosts_from, *agent, *retry_failed;
-    struct nl_arg_list unset;
+    const char *agent, *retry_failed;
+    struct nl_arg_list hosts_from, unset;
     // Rollout.
     NL_ROLLOUT_FLAGS(NL_ROLLOUT_MEMBER)
     uint64_t lock_wait_ms;
@@ -51,22 +51,22 @@ struct nl_run_options {
      "Set an environment variable for the command"}, \
     {"env-file", 0, NL_ARG_LIST, NL_RUN_OPTION(env_files), "FILE", NULL, \
      "Read environment variables from this file of KEY=VALUE lines; --env overrides them"}, \
-    {"cwd", 0, NL_ARG_STRING, NL_RUN_OPTION(spec.working_dir), "DIR", NL_ARG_OPTIONAL, \
+    {"cwd", 0, NL_ARG_STRING, NL_RUN_OPTION(spec.working_dir), "DIR", NULL, \
      "Working directory on the host (default: the user's home directory for a login shell and " \
      "with --as or --login, otherwise the agent's working directory)"}
 // For run, job set and schedule add.
 #define NL_RUN_SHELL_ARGS \
-    {"shell", 0, NL_ARG_STRING, NL_RUN_OPTION(spec.shell), "PROGRAM", NL_ARG_OPTIONAL, \
+    {"shell", 0, NL_ARG_STRING, NL_RUN_OPTION(spec.shell), "PROGRAM", NULL, \
      "Shell, such as bash, that runs the health checks and a command that you give as one " \
      "argument (default: /bin/sh; with --login, the Unix user's shell)"}, \
     {"login", 0, NL_ARG_BOOL, NL_RUN_OPTION(spec.login), NULL, NULL, \
      "Run in the Unix user's login environment, as 'su -' does. The agent must run as root"}
-#define NL_RUN_AS_ARG(at, if_empty) \
-    {"as", 0, NL_ARG_STRING, (at), "USER", (if_empty), \
+#define NL_RUN_AS_ARG(at) \
+    {"as", 0, NL_ARG_STRING, (at), "USER", NULL, \
      "Run as this Unix user of the host. Your role and the agent's task-users setting must both " \
      "allow that user. To switch users, the agent must run as root"}
 #define NL_RUN_HOST_ARGS \
-    NL_RUN_AS_ARG(NL_RUN_OPTION(spec.as_user), NULL), \
+    NL_RUN_AS_ARG(NL_RUN_OPTION(spec.as_user)), \
     {"memory", 0, NL_ARG_STRING, NL_RUN_OPTION(memory), "SIZE", NULL, \
      "Memory limit for the command and its children, such as 512M. Like --cpus and --processes, " \
      "this flag needs a cgroup on the host (see the agent's task-group setting)"}, \
@@ -122,7 +122,7 @@ struct nl_run_options {
      "Use this id for the task. If you repeat the same request with the same id while the " \
      "cluster still has the task's record, the command does not run again. Works with only one " \
      "agent"}, \
-    {"idempotency-key", 0, NL_ARG_STRING, NL_RUN_OPTION(idempotency_key), "KEY", NL_ARG_OPTIONAL, \
+    {"idempotency-key", 0, NL_ARG_STRING, NL_RUN_OPTION(idempotency_key), "KEY", NULL, \
      "Make the request safe to repeat. If you repeat it with the same key while the cluster " \
      "still has the first request's record, no agent runs the command twice and no second " \
      "rollout starts"}, \

@@ -11,6 +11,7 @@
 #include "common/proto/run_marks.h"
 #include "common/proto/stored_input.h"
 #include "tools/core/commands.h"
+#include "tools/core/flag_checks.h"
 #include "tools/core/warnings.h"
 #include "tools/run/batches.h"
 #include "tools/run/input.h"
@@ -350,7 +351,7 @@ int nl_run_retry(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_o
     const struct nl_run_options *o = plan->options;
     ProtobufCMessage *message;
     if (operands->count > 0 || o->all || o->labels.count > 0 || o->agent != NULL ||
-        o->hosts_from != NULL) {
+        o->hosts_from.count > 0) {
         return nl_cli_usage(cli,
                             "--retry-failed takes the agents from the run; to choose others, run "
                             "the command without it");

@@ -47,7 +47,7 @@ struct nl_rollout_flag {
 // F(member of struct nl_run_options, flag, type of argument, name of its value,
 //   `run` and `job run`, `job set` and `edit`, `schedule add` and `edit`, `cp`, `agent upgrade`,
 //   help, form, field, other members of struct nl_rollout_flag)
-// The column of a command is NO, YES, OPTIONAL (see NL_ARG_OPTIONAL) or WITH(default, more help).
+// The column of a command is NO, YES or WITH(default, more help).
 #define NL_ROLLOUT_FLAGS(F) \
     F(parallel, "parallel", U64, "N", NL_PARALLEL_OF_RUN, YES, YES, WITH("32", ""), NO, \
       "Maximum number of agents to work on at the same time", \
@@ -77,11 +77,11 @@ struct nl_rollout_flag {
       NL_STOP_AFTER_DEFAULT, NL_STOP_AFTER_DEFAULT, NL_STOP_AFTER_DEFAULT, YES, WITH("1", ""), \
       "After this many hosts have failed, do not start on any further host", \
       COUNT, "stop_after") \
-    F(check, "check", STRING, "CMD", OPTIONAL, OPTIONAL, OPTIONAL, NO, NO, \
+    F(check, "check", STRING, "CMD", YES, YES, YES, NO, NO, \
       "Run this check on one agent (--check-on) between batches and between a job's steps. If " \
       "the check fails, the rollout stops. Needs batches, for example from --batch", \
       COMMAND, "check.cmd") \
-    F(check_on, "check-on", STRING, "AGENT", OPTIONAL, OPTIONAL, OPTIONAL, NO, NO, \
+    F(check_on, "check-on", STRING, "AGENT", YES, YES, YES, NO, NO, \
       "Agent that runs --check (default: the first available agent of the run)", \
       TEXT, "check.agent", .needs = "check", .is_passive = true) \
     F(check_ms, "check-timeout", DURATION, "DURATION", YES, YES, YES, NO, NO, \
@@ -102,7 +102,7 @@ struct nl_rollout_flag {
     F(hook_ms, "hook-timeout", DURATION, "DURATION", YES, YES, YES, NO, NO, \
       "Time limit for --before and --after (default: 10m)", \
       DURATION, "timeout_ms", .of_hooks = true) \
-    F(verify, "verify", STRING, "CMD", OPTIONAL, OPTIONAL, OPTIONAL, NO, NO, \
+    F(verify, "verify", STRING, "CMD", YES, YES, YES, NO, NO, \
       "Health check that runs on each host after the main command. A failing check is repeated " \
       "until it succeeds, for at most --verify-timeout", \
       COMMAND, "verify.cmd") \
@@ -155,7 +155,6 @@ struct nl_rollout_flag {
 #define NL_ROLLOUT_DROP(...)
 #define NL_ROLLOUT_COLUMN_NO NL_ROLLOUT_DROP, NULL, ""
 #define NL_ROLLOUT_COLUMN_YES NL_ROLLOUT_KEEP, NULL, ""
-#define NL_ROLLOUT_COLUMN_OPTIONAL NL_ROLLOUT_KEEP, NL_ARG_OPTIONAL, ""
 #define NL_ROLLOUT_COLUMN_WITH(fallback, more) NL_ROLLOUT_KEEP, fallback, more
 
 // NL_ROLLOUT_FLAGS(NL_ROLLOUT_OF_RUN) and so on are a command's rows of struct nl_arg, with commas.

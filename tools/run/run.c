@@ -94,10 +94,14 @@ const char *nl_run_task_id(const struct nl_run_options *options, const char *age
 
 // ---- the command -----------------------------------------------------------
 
+static bool is_dash(const char *path) {
+    return strcmp(path, "-") == 0;
+}
+
 static int set_script(struct nl_cli *cli, struct nl_run_plan *plan, char *const *arguments,
                       size_t n_arguments) {
     struct nl_run_script *s = &plan->script;
-    if (plan->who.hosts_from != NULL && strcmp(plan->who.hosts_from, "-") == 0) {
+    if (nl_arg_list_any(&plan->who.hosts_from, is_dash)) {
         return nl_cli_usage(cli,
                             "standard input can supply either the agents or the script, not both");
     }
@@ -269,7 +273,7 @@ static int find_who(const struct nl_cli *cli, const struct nl_operands *operands
                         : operands->count > 0 ? operands->items[0]
                                               : "-";
     bool selection = nl_selector_is_expression(first), named = strcmp(first, "-") != 0;
-    *ret_many = o->all || o->hosts_from != NULL || selection ||
+    *ret_many = o->all || o->hosts_from.count > 0 || selection ||
                 (named && (wants_look(o) || nl_run_is_rollout(plan))) ||
                 (o->labels.count > 0 && !named);
     plan->who = (struct nl_wanted){.all = o->all,
@@ -377,8 +381,8 @@ static int run_plan(struct nl_cli *cli, struct nl_run_plan *plan,
     }
     rc = rc == NL_EXIT_OK && !many ? nl_run_check_key(cli, plan, &plan->who.selection, 1) : rc;
     if (rc == NL_EXIT_OK) {
-        bool input = o->interactive || plan->script.len > 0 ||
-                     (o->hosts_from != NULL && strcmp(o->hosts_from, "-") == 0);
+        bool input =
+            o->interactive || plan->script.len > 0 || nl_arg_list_any(&o->hosts_from, is_dash);
         rc = nl_run_read_secrets(cli, &o->secrets, input, &plan->secrets);
     }
     if (rc == NL_EXIT_OK && plan->script.large) {

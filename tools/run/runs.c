@@ -31,14 +31,14 @@ struct list_options {
 #define LIST(f) offsetof(struct list_options, f)
 static const struct nl_arg LIST_ARGS[] = {
     {"state", 0, NL_ARG_LIST, LIST(states), "running|paused|completed|failed|stopped|cancelled",
-     NL_ARG_OPTIONAL,
+     NULL,
      "Show only runs in this state. The value 'failed' also matches stopped runs, and active runs "
      "that already have a failure"},
     {"since", 0, NL_ARG_STRING, LIST(since), "WHEN", NULL,
      "Show only runs that were active since this time, or this long ago"},
-    {"schedule", 0, NL_ARG_STRING, LIST(schedule), "NAME", NL_ARG_OPTIONAL,
+    {"schedule", 0, NL_ARG_STRING, LIST(schedule), "NAME", NULL,
      "Show only the runs of this schedule"},
-    {"job", 0, NL_ARG_STRING, LIST(job), "NAME", NL_ARG_OPTIONAL,
+    {"job", 0, NL_ARG_STRING, LIST(job), "NAME", NULL,
      "Show only the runs of this saved job. To also see where the job ran as a single task, use "
      "'nodelink job show NAME'"},
     {"limit", 'n', NL_ARG_U64, LIST(limit), "N", "50",

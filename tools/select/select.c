@@ -176,19 +176,22 @@ static void print_warning(void *user, const char *text) {
 }
 
 static int load_hosts_file(struct search *s) {
-    const char *path = s->wanted->hosts_from;
-    if (path == NULL) {
+    const struct nl_arg_list *paths = &s->wanted->hosts_from;
+    if (paths->count == 0) {
         return NL_EXIT_OK;
     }
     s->inventory = nl_inventory_new(&(struct nl_inventory_hooks){has_agent, print_warning, s});
-    int rv = s->inventory != NULL ? nl_inventory_load(s->inventory, path) : NL_ENOMEM;
+    int rv = s->inventory != NULL ? NL_OK : NL_ENOMEM;
+    for (size_t i = 0; rv == NL_OK && i < paths->count; i++) {
+        rv = nl_inventory_load(s->inventory, paths->items[i]);
+    }
     if (rv != NL_OK) {
         return report_inventory_error(s, rv);
     }
     const char *all = find_inventory_group(s, "all");
     if (all != NULL && *all == '\0') {
         return nl_cli_usage(s->cli, "--hosts-from: %s lists no agents",
-                            strcmp(path, "-") == 0 ? "standard input" : path);
+                            strcmp(paths->items[0], "-") == 0 ? "standard input" : paths->items[0]);
     }
     s->used_groups = json_object();
     nl_selector_groups(s->choose, find_selected_group, s);
@@ -225,7 +228,7 @@ static int parse_selection_options(struct search *s) {
                             "--all selects every agent; combine it only with !TERM to exclude "
                             "agents or &TERM to narrow the selection");
     }
-    if (w->hosts_from != NULL) {
+    if (w->hosts_from.count > 0) {
         rc = apply_hosts_file(s, adds || w->all);
         adds = true;
     }
@@ -344,7 +347,7 @@ static int find_matching_agents(struct search *s, struct nl_client *client) {
     struct nl_client_error error;
     // Let the node filter by label only if there is no selector or host list, because named agents
     // must be found whatever their labels are.
-    bool plain = s->wanted->selection == NULL && s->wanted->hosts_from == NULL;
+    bool plain = s->wanted->selection == NULL && s->wanted->hosts_from.count == 0;
     const struct nl_agents_query query = {
         .labels = plain && nl_select_one_each(&s->labels) ? &s->labels : NULL,
         .timeout_ms = s->cli->timeout_ms,

@@ -13,8 +13,8 @@
 struct nl_wanted {
     const char *selection;             // or NULL
     const struct nl_arg_list *labels;  // labels that the agents must have; or NULL
-    // a file of names that limits the selection; "-": standard input
-    const char *hosts_from;
+    // files of names that together limit the selection; "-": standard input
+    struct nl_arg_list hosts_from;
     bool all;
     bool gone;           // include ephemeral agents that are gone, as a .state term does
     bool stale;          // allow a stale read from one node
@@ -33,10 +33,10 @@ struct nl_wanted {
     void *user;
 };
 
-// For commands with `const char *hosts_from` or `bool dry_run` in their options.
+// For commands with `struct nl_arg_list hosts_from` or `bool dry_run` in their options.
 #define NL_HOSTS_FROM_ARG(options)                                                                 \
     {                                                                                              \
-        "hosts-from", 0, NL_ARG_STRING, offsetof(options, hosts_from), "FILE", NULL,               \
+        "hosts-from", 0, NL_ARG_LIST, offsetof(options, hosts_from), "FILE", NULL,                 \
             "Select the agents in this list of names or Ansible inventory (a file or directory); " \
             "'-' reads standard input"                                                             \
     }

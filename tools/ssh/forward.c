@@ -25,7 +25,7 @@ static const struct nl_arg ARGS[] = {
      "Forward connections from a local PORT, ADDRESS:PORT or socket path to TARGET"},
     {"stdio", 0, NL_ARG_STRING, ARG(stdio), "TARGET", NULL,
      "Connect standard input and output to TARGET, for use as a ProxyCommand of ssh"},
-    NL_RUN_AS_ARG(ARG(as_user), NL_ARG_OPTIONAL),
+    NL_RUN_AS_ARG(ARG(as_user)),
     NL_RUN_ALLOW_PAUSED_ARG(ARG(allow_paused)),
     {0},
 };

@@ -11,7 +11,7 @@ struct options {
 };
 
 static const struct nl_arg ARGS[] = {
-    NL_TASK_FILTER_ARGS("Show only", NL_TASK_STATES, NL_ARG_OPTIONAL),
+    NL_TASK_FILTER_ARGS("Show only", NL_TASK_STATES),
     {"exit", 0, NL_ARG_LIST, NL_TASK_FILTER(exits), "CODE", NULL,
      "Show only tasks that ended with this exit code"},
     {"limit", 'n', NL_ARG_U64, offsetof(struct options, limit), "N", "100",

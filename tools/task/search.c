@@ -11,7 +11,6 @@
 #include "common/selector/selector.h"
 #include "tools/core/format.h"
 #include "tools/core/view.h"
-#include "tools/core/warnings.h"
 #include "tools/select/select.h"
 
 #define STATE(name) NODELINK__V1__TASK_STATE__TASK_##name
@@ -166,12 +165,8 @@ static int parse_search_filters(struct nl_cli *cli, const struct nl_task_filter 
     request->n_exit_codes = o->exits.count;
     int rc = nl_cli_parse_when(cli, "since", o->since, &request->since_ms);
     rc = rc == NL_EXIT_OK ? nl_cli_parse_when(cli, "until", o->until, &request->until_ms) : rc;
-    nl_period_fit_end(o->until, nl_clock_wall_ms(), request->since_ms, &request->until_ms);
-    if (rc == NL_EXIT_OK && o->until != NULL && request->since_ms > request->until_ms) {
-        struct nl_mistakes found = nl_warnings_begin(cli);
-        nl_mistakes_add(&found, NL_RULE_IMPOSSIBLE_TIME, NL_MISTAKE_MINOR, "since",
-                        "--since is later than --until, so no task can match", "swap them");
-        rc = nl_warnings_report(cli, &found, NL_WARN_OF_SAVE);
+    if (rc == NL_EXIT_OK) {
+        rc = nl_cli_fit_period(cli, o->since, o->until, request->since_ms, &request->until_ms);
     }
     return rc == NL_EXIT_OK ? parse_exit_codes(cli, &o->exits, codes) : rc;
 }

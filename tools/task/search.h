@@ -13,11 +13,10 @@ struct nl_task_filter {
 };
 
 // For a command whose options start with a struct nl_task_filter. `verb` starts each help text.
-// `if_empty` is NL_ARG_OPTIONAL if an empty filter may match every task, and otherwise NULL.
 // clang-format off
 #define NL_TASK_FILTER(f) offsetof(struct nl_task_filter, f)
-#define NL_TASK_FILTER_ARGS(verb, state_names, if_empty) \
-    {"agent", 'a', NL_ARG_STRING, NL_TASK_FILTER(agent), "AGENTS", (if_empty), \
+#define NL_TASK_FILTER_ARGS(verb, state_names) \
+    {"agent", 'a', NL_ARG_STRING, NL_TASK_FILTER(agent), "AGENTS", NULL, \
      verb " tasks on these agents"}, \
     {"state", 's', NL_ARG_LIST, NL_TASK_FILTER(states), "STATE", NULL, \
      verb " tasks in this state: " state_names}, \
@@ -27,11 +26,11 @@ struct nl_task_filter {
      verb " tasks submitted since this time, or this long ago"}, \
     {"until", 0, NL_ARG_STRING, NL_TASK_FILTER(until), "WHEN", NULL, \
      verb " tasks submitted before this time, or this long ago"}, \
-    {"by", 0, NL_ARG_STRING, NL_TASK_FILTER(by), "USER", (if_empty), \
+    {"by", 0, NL_ARG_STRING, NL_TASK_FILTER(by), "USER", NULL, \
      verb " tasks submitted by this user"}, \
-    {"command", 'c', NL_ARG_STRING, NL_TASK_FILTER(command), "TEXT", (if_empty), \
+    {"command", 'c', NL_ARG_STRING, NL_TASK_FILTER(command), "TEXT", NULL, \
      verb " tasks whose command contains this text"}, \
-    {"run", 0, NL_ARG_STRING, NL_TASK_FILTER(run), "RUN", (if_empty), \
+    {"run", 0, NL_ARG_STRING, NL_TASK_FILTER(run), "RUN", NULL, \
      verb " the tasks of this run"}
 // clang-format on
 // The filters that take one value, for nl_command.single_filters.

@@ -33,7 +33,7 @@ struct options {
 
 static const struct nl_arg ARGS[] = {
     REASON_ARG,
-    NL_TASK_FILTER_ARGS("Cancel", NL_TASK_OPEN_STATES, NULL),
+    NL_TASK_FILTER_ARGS("Cancel", NL_TASK_OPEN_STATES),
     {"dry-run", 0, NL_ARG_BOOL, offsetof(struct options, dry_run), NULL, NULL,
      "List the tasks that match the filters, without cancelling them"},
     {0},

@@ -200,7 +200,7 @@ static int run_agent_upgrade(struct nl_cli *cli, const struct nl_operands *opera
     const struct options *o = options;
     struct package package;
     if (operands->count == 1 && !o->run.all && o->run.labels.count == 0 &&
-        o->run.hosts_from == NULL) {
+        o->run.hosts_from.count == 0) {
         return nl_cli_usage(cli, "no agents given; add a selector, --label or --all");
     }
     if (o->restore_ms < RESTORE_MS_MIN || o->restore_ms > RESTORE_MS_MAX) {
