@@ -7,8 +7,7 @@
 #include "common/mistakes/command_rules.h"
 #include "common/proto/display.h"
 #include "common/shell/bash.h"
-
-static const char USE_SHELL_FLAG[] = "use --shell bash (shell: bash in YAML and HTTP)";
+#include "common/shell/interpreter.h"
 
 enum { SECRETS_MAX = 64 };  // a request with more is refused
 
@@ -17,19 +16,14 @@ struct walk {
     const char *text;
     uint64_t secrets_seen;  // a bit for each secret whose name a variable has had
     size_t nesting;
-    size_t n_commands;  // that were visited in this text
 };
 
 static void walk_text(const struct nl_command_check *check, const char *text, size_t nesting);
 
-// A user who has chosen a shell, even /bin/sh, knows which syntax it has.
-static bool has_default_shell(const struct nl_command_check *check) {
-    return check->spec->shell[0] == '\0' && !check->spec->login;
-}
-
-static void check_bash_syntax(const struct nl_command_check *check, const char *text,
-                              const char *use_bash) {
-    if (!has_default_shell(check)) {
+// Without a choice by the user, the agent runs the text with bash or not at all.
+static void check_bash_syntax(const struct nl_command_check *check, const char *shell,
+                              const char *text, const char *use_bash) {
+    if (!nl_shell_name_in(shell, "sh dash")) {
         return;
     }
     const struct nl_bash_syntax *bash =
@@ -40,45 +34,10 @@ static void check_bash_syntax(const struct nl_command_check *check, const char *
     char fix[NL_MISTAKE_TEXT_SIZE];
     snprintf(fix, sizeof fix, "%s%s%s", use_bash, bash->posix != NULL ? ", or write " : "",
              bash->posix != NULL ? bash->posix : "");
-    nl_command_report(
-        check, NL_RULE_BASH_SYNTAX, bash->silent ? NL_MISTAKE_HARMFUL : NL_MISTAKE_MINOR, fix,
-        "the command runs in /bin/sh, but %s needs bash; where /bin/sh is dash, it %s",
-        bash->syntax, bash->effect);
-}
-
-// In a crontab, SHELL=/bin/bash selects the shell.
-static void check_shell_variable(const struct nl_command_check *check, const char *assignment) {
-    if (check->form.kind == NL_COMMAND_LINE && has_default_shell(check) &&
-        strncmp(assignment, "SHELL=", strlen("SHELL=")) == 0 &&
-        nl_shell_name_in(basename(assignment + strlen("SHELL=")), "bash zsh ksh")) {
-        nl_command_report(check, NL_RULE_BASH_SYNTAX, NL_MISTAKE_MINOR, USE_SHELL_FLAG,
-                          "the variable SHELL does not select the shell as it does in a crontab, "
-                          "so the command runs in /bin/sh");
-    }
-}
-
-// This is not among the syntax of bash.h, because a health check may rely on what dash does.
-static void check_echo(const struct nl_command_check *check,
-                       const struct nl_shell_program *program) {
-    bool typed_for_sh = check->form.kind == NL_COMMAND_LINE && has_default_shell(check) &&
-                        strncmp(check->form.text, "#!", 2) != 0;
-    if (!typed_for_sh || program->index > 0 || strcmp(program->name, "echo") != 0) {
-        return;
-    }
-    for (size_t i = 0; i < program->n_args; i++) {
-        const char *at = program->args[i].unknown ? "" : program->args[i].value;
-        while ((at = strchr(at, '\\')) != NULL && *++at != '\0') {
-            if (strchr("abcefnrtv\\01234567", *at) != NULL) {
-                nl_command_report(check, NL_RULE_BASH_SYNTAX, NL_MISTAKE_MINOR,
-                                  "write printf '%s\\n' TEXT to keep backslashes, or printf "
-                                  "'%b\\n' TEXT to replace them",
-                                  "the command runs in /bin/sh; where that is dash, echo replaces "
-                                  "\\%c, but bash prints it unchanged",
-                                  *at);
-                return;
-            }
-        }
-    }
+    nl_command_report(check, NL_RULE_BASH_SYNTAX,
+                      bash->silent ? NL_MISTAKE_HARMFUL : NL_MISTAKE_MINOR, fix,
+                      "the command asks for sh, but %s needs bash; where sh is dash, it %s",
+                      bash->syntax, bash->effect);
 }
 
 // systemd restarts only the user space then, and the boot ID belongs to the kernel.
@@ -133,30 +92,25 @@ static void check_command(const struct walk *walk, const struct nl_shell_command
     nl_command_check_cron(walk->check, command, &program);
     check_soft_reboot(walk->check, &program);
     check_forced_reboot(walk, command, &program);
-    if (walk->nesting == 0) {
-        check_echo(walk->check, &program);
-    }
     nl_command_check_empty_words(walk->check, command, &program, in_shell);
     const struct nl_shell_word *text = nl_shell_inline_text(&program);
     if (text == NULL || text->unknown || walk->nesting == NL_COMMAND_NESTING_MAX) {
         return;
     }
-    if (strcmp(program.name, "sh") == 0) {
-        bool is_script = strncmp(text->value, "#!", 2) == 0;
-        check_bash_syntax(
-            walk->check, text->value,
-            is_script ? "start the script with #!/bin/bash" : "use bash -c instead of sh -c");
+    const Nodelink__V1__TaskSpec *spec = walk->check->spec;
+    // Clients send a script with arguments in the form of `sh -c`, but the agent chooses its shell.
+    if (in_shell || nl_script_form(spec->argv, spec->n_argv) != NL_SCRIPT_INLINE) {
+        check_bash_syntax(walk->check, program.name, text->value, "use bash -c instead of sh -c");
+    } else {
+        check_bash_syntax(walk->check,
+                          nl_script_names_sh(text->value) ? "sh" : basename(spec->shell),
+                          text->value, "start the script with #!/bin/bash");
     }
     walk_text(walk->check, text->value, walk->nesting + 1);
 }
 
 static void on_command(void *user, const struct nl_shell_command *command) {
-    struct walk *walk = user;
-    if (walk->nesting == 0 && walk->n_commands == 0 && command->n_words == 1) {
-        check_shell_variable(walk->check, command->words[0].value);
-    }
-    walk->n_commands++;
-    check_command(walk, command, true);
+    check_command(user, command, true);
 }
 
 // A secret is a file. A command that reads those files may also set a variable from one.
@@ -195,35 +149,39 @@ static bool mentions_cron(const char *text) {
            memmem(text, len, "/spool/cron", strlen("/spool/cron")) != NULL;
 }
 
-// Returns the first word after *at in the same line, or "" if there is none.
-static const char *next_word(const char **at, char out[NL_COMMAND_EXCERPT_SIZE]) {
-    const char *word = *at + strspn(*at, " \t");
-    size_t len = strcspn(word, " \t\r\n");
-    *at = word + len;
-    return nl_command_excerpt(word, len, out);
+static void find_echo_escape(void *user, const struct nl_shell_command *command) {
+    const struct nl_shell_program program = nl_shell_program_of(command);
+    for (size_t i = 0; strcmp(program.name, "echo") == 0 && i < program.n_args; i++) {
+        const char *at = strchr(program.args[i].value, '\\');
+        for (; at != NULL && at[1] != '\0'; at = strchr(at + 2, '\\')) {
+            *(bool *)user |= strchr("abcefnrtv\\01234567", at[1]) != NULL;
+        }
+    }
 }
 
-// The shell reads the #! line of a command line as a comment. That does no harm if the line names
-// this shell and has no options.
-static void check_interpreter_line(const struct nl_command_check *check) {
-    const char *at = check->form.text + strspn(check->form.text, " \t\r\n");
-    char word[NL_COMMAND_EXCERPT_SIZE];
-    if (strncmp(at, "#!", 2) != 0) {
-        return;
+const char *nl_command_shell_change(const Nodelink__V1__TaskSpec *spec) {
+    bool is_inline = nl_script_form(spec->argv, spec->n_argv) == NL_SCRIPT_INLINE;
+    if ((spec->n_argv > 0 && !is_inline) || !nl_spec_uses_shell(spec)) {
+        return NULL;
     }
-    at += 2;
-    const char *program = basename(next_word(&at, word));
-    if (strcmp(program, "env") == 0) {
-        program = basename(next_word(&at, word));
+    const char *text = is_inline ? spec->argv[2] : spec->cmd;
+    struct nl_interpreter line;
+    if (nl_interpreter_of(text, &line) && !nl_interpreter_is_only(&line, basename(spec->shell))) {
+        return "its #! line now selects the interpreter and its options; to keep the old behavior, "
+               "remove that line";
     }
-    if (strcmp(program, check->form.interpreter) == 0 && next_word(&at, word)[0] == '\0') {
-        return;
+    if (spec->shell[0] != '\0' || spec->login) {
+        return NULL;
     }
-    nl_command_report(check, NL_RULE_IGNORED_INTERPRETER, NL_MISTAKE_HARMFUL,
-                      "use script instead of cmd in YAML and HTTP, or pass the script on standard "
-                      "input with '-- -', or replace the line with --shell and 'set -e'",
-                      "the #! line is only a comment in a command line, so its interpreter and "
-                      "options, such as -e, do not apply");
+    if (nl_shell_bash_syntax_with_env(text, spec->env, spec->n_env) != NULL) {
+        return "it now runs with bash, so its bash syntax takes effect; check that this is "
+               "intended";
+    }
+    bool has_escape = false;
+    nl_shell_scan(text, &(struct nl_shell_visitor){.command = find_echo_escape}, &has_escape);
+    return has_escape ? "it now runs with bash, whose echo prints backslashes unchanged; use "
+                        "printf, or keep the old behavior with --shell sh"
+                      : NULL;
 }
 
 struct copy_walk {
@@ -277,18 +235,13 @@ void nl_mistakes_of_command(const Nodelink__V1__TaskSpec *spec,
         check_command(&(struct walk){.check = &check}, &command, false);
         return;
     }
-    if (form->kind == NL_COMMAND_LINE && form->text != NULL) {
-        check_interpreter_line(&check);
+    if (form->text == NULL || !nl_shell_is_shell(form->interpreter)) {
+        return;
     }
-    if (strcmp(form->interpreter, "sh") == 0) {
-        bool is_line = form->kind == NL_COMMAND_LINE;
-        check_bash_syntax(&check, form->text,
-                          is_line ? USE_SHELL_FLAG : "start the script with #!/bin/bash");
-    }
-    if (nl_shell_is_shell(form->interpreter)) {
-        walk_text(&check, form->text, 0);
-    }
-    for (size_t i = 0; i < spec->n_env; i++) {
-        check_shell_variable(&check, spec->env[i]);
-    }
+    struct nl_interpreter line;
+    check_bash_syntax(&check, form->interpreter, form->text,
+                      nl_interpreter_of(form->text, &line) || form->kind == NL_COMMAND_SCRIPT
+                          ? "start the script with #!/bin/bash"
+                          : "use --shell bash (shell: bash in YAML and HTTP)");
+    walk_text(&check, form->text, 0);
 }

@@ -14,10 +14,14 @@ struct nl_command_context {
 };
 
 // Applies the rules bash-syntax, no-shell, cron-escape, parameter-spelling, unquoted-parameter,
-// parameter-as-code, secret-variable, soft-reboot, forced-reboot, ignored-interpreter and
+// parameter-as-code, secret-variable, soft-reboot, forced-reboot, line-endings and
 // empty-value.
 void nl_mistakes_of_command(const Nodelink__V1__TaskSpec *spec,
                             const struct nl_command_context *context, struct nl_mistakes *found);
+
+// Returns how the command behaves differently than with 0.5.0, which ran it with /bin/sh, and how
+// to keep the old behavior. Returns NULL if no difference is known. The result is a static string.
+const char *nl_command_shell_change(const Nodelink__V1__TaskSpec *spec);
 
 // Returns whether the command is a file transfer, or only writes its input to a file.
 bool nl_command_only_copies(const Nodelink__V1__TaskSpec *spec);

@@ -178,11 +178,11 @@ static void check_operators(const struct nl_command_check *check, const struct w
 // ---- expansions --------------------------------------------------------------
 
 static bool has_pattern(const char *word) {
-    const char *brace = strchr(word, '{'), *comma = brace != NULL ? strchr(brace, ',') : NULL;
+    const char *brace = strchr(word, '{'), *comma = brace != NULL ? strpbrk(brace, ",}") : NULL;
     const char *bracket = strchr(word, '[');
     bool has_range = bracket != NULL && strnlen(bracket, 5) == 5 && bracket[2] == '-';
     return strpbrk(word, "*?") != NULL || has_range ||
-           (comma != NULL && strchr(comma, '}') != NULL);
+           (comma != NULL && *comma == ',' && strchr(comma, '}') != NULL);
 }
 
 static bool is_path(const struct words *words, size_t i, size_t first) {
@@ -257,12 +257,17 @@ static void check_expansions(const struct nl_command_check *check, const struct 
         const char *word = words->at[i];
         bool path = is_path(words, i, first);
         if (path && has_pattern(word)) {
-            report(check, NL_MISTAKE_MINOR, word, SIZE_MAX,
+            // It may be a regular expression, or the name of a download such as page?id=1.
+            bool is_guess = nl_shell_name_in(words->name, GREPS)
+                                ? strstr(word, ".*") != NULL
+                                : strpbrk(word, "*{[") == NULL && strchr(word, '=') != NULL;
+            report(check, is_guess ? NL_MISTAKE_MINOR : NL_MISTAKE_HARMFUL, word, SIZE_MAX,
                    "is one file name and does not match other files");
         }
         bool is_home = strncmp(word, "~/", 2) == 0 || (path && strcmp(word, "~") == 0);
         if (is_home && (path || (!takes_text && !expands_home))) {
-            report(check, NL_MISTAKE_MINOR, "~", SIZE_MAX, "is not the home directory");
+            report(check, path ? NL_MISTAKE_HARMFUL : NL_MISTAKE_MINOR, "~", SIZE_MAX,
+                   "is not the home directory");
         }
         if (path || is_echo || !takes_text) {
             check_variable(check, word, path || is_echo);

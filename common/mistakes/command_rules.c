@@ -6,6 +6,7 @@
 
 #include "common/base/text.h"
 #include "common/proto/display.h"
+#include "common/shell/interpreter.h"
 
 enum { WRAPPER_WORDS = 4 };  // /bin/sh -c LINE script
 
@@ -38,7 +39,11 @@ struct nl_command_form nl_command_form_of(const Nodelink__V1__TaskSpec *spec) {
     if (spec->n_argv == 0) {
         form.kind = NL_COMMAND_LINE;
         form.text = spec->cmd;
-        form.interpreter = spec->shell[0] != '\0' ? basename(spec->shell) : "sh";
+        form.interpreter = spec->shell[0] != '\0' ? basename(spec->shell) : "bash";
+        struct nl_interpreter line;
+        if (form.text != NULL && nl_interpreter_of(form.text, &line)) {
+            form.interpreter = nl_interpreter_shell(&line);
+        }
         return form;
     }
     form.text = nl_spec_script_argument(spec);
@@ -60,8 +65,7 @@ void nl_command_report(const struct nl_command_check *check, enum nl_mistake_rul
     va_start(args, format);
     nl_text_vformat(text, sizeof text, format, args);
     va_end(args);
-    nl_mistakes_add(check->found, rule, check->context->is_check ? NL_MISTAKE_HARMFUL : level,
-                    check->context->field, text, fix);
+    nl_mistakes_add(check->found, rule, level, check->context->field, text, fix);
 }
 
 const char *nl_command_excerpt(const char *text, size_t len, char out[NL_COMMAND_EXCERPT_SIZE]) {

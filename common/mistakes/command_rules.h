@@ -34,7 +34,7 @@ struct nl_command_check {
     bool mentions_cron;  // the command may write a crontab
 };
 
-// Adds a mistake whose text is formatted. Every mistake in a health check is harmful.
+// Adds a mistake whose text is formatted.
 void nl_command_report(const struct nl_command_check *check, enum nl_mistake_rule rule,
                        enum nl_mistake_level level, const char *fix, const char *format, ...)
     __attribute__((format(printf, 5, 6)));

@@ -1,6 +1,13 @@
 #include "common/proto/task_features.h"
 
+#include <fnmatch.h>
+#include <nodelink/version.h>
+#include <string.h>
+
+#include "common/proto/display.h"
 #include "common/proto/messages.h"
+#include "common/shell/bash.h"
+#include "common/shell/interpreter.h"
 
 const struct nl_task_field NL_TASK_FIELDS[] = {
     {"agent_id", "agent", false},
@@ -48,17 +55,59 @@ const struct nl_task_field NL_TASK_FIELDS[] = {
     {0},
 };
 
+// The supervisor starts the command, and it may be older than the rest of its agent. A build
+// between two releases has the number of the earlier one.
+static bool chooses_shell(const Nodelink__V1__Hello *hello) {
+    bool is_known = hello->facts != nullptr && hello->facts->supervisor_version[0] != '\0';
+    const char *version = is_known ? hello->facts->supervisor_version : hello->version;
+    return strcmp(version, NL_VERSION) == 0 || fnmatch("0.[0-5].*", version, 0) != 0;
+}
+
 struct nl_agent_features nl_task_agent_features(const Nodelink__V1__Hello *hello) {
+    bool chooses = hello->shells && chooses_shell(hello);
+    bool busybox = hello->facts != nullptr && strcmp(hello->facts->sh, "busybox") == 0;
     // A task with secrets also needs ShellOptions.context_env, which `shells` declares.
     return (struct nl_agent_features){
         .input = hello->input,
         .hosts = hello->hosts,
         .shells = hello->shells,
+        .chooses_shell = chooses,
+        // For BusyBox, such an agent would also refuse the syntax that works there.
+        .bash_for_checks = hello->shells && !chooses && !busybox,
+        .busybox = busybox,
         .secrets = hello->shells && hello->sealing_certificate[0] != '\0'};
 }
 
 void nl_task_declare_features(Nodelink__V1__Hello *hello) {
     hello->input = hello->hosts = hello->shells = true;
+}
+
+// Names the part of a command that an agent which does not choose the shell would skip silently.
+static const char *find_misread_part(const Nodelink__V1__TaskSpec *spec,
+                                     struct nl_agent_features declared) {
+    struct nl_interpreter line;
+    bool is_inline = nl_script_form(spec->argv, spec->n_argv) == NL_SCRIPT_INLINE;
+    if ((spec->n_argv > 0 && !is_inline) || !nl_spec_uses_shell(spec)) {
+        return nullptr;
+    }
+    for (size_t i = 0; i < spec->n_no_warn; i++) {
+        if (strcmp(spec->no_warn[i], "bash-syntax") == 0 ||
+            strcmp(spec->no_warn[i], "ignored-interpreter") == 0) {
+            return nullptr;
+        }
+    }
+    const char *text = is_inline ? spec->argv[2] : spec->cmd;
+    bool has_shell = spec->shell[0] != '\0';
+    if (nl_interpreter_of(text, &line) &&
+        !nl_interpreter_is_only(&line, has_shell ? basename(spec->shell) : "bash")) {
+        return "the #! line of a command line";
+    }
+    if (has_shell || spec->login || declared.bash_for_checks) {
+        return nullptr;
+    }
+    const struct nl_bash_syntax *syntax =
+        nl_shell_syntax_missing_in(declared.busybox ? "busybox" : "dash", text);
+    return syntax != nullptr && syntax->silent ? "bash syntax in a command line" : nullptr;
 }
 
 const char *nl_task_undeclared_feature(const Nodelink__V1__TaskSpec *spec,
@@ -72,7 +121,10 @@ const char *nl_task_undeclared_feature(const Nodelink__V1__TaskSpec *spec,
     if (!declared.hosts && (spec->as_user[0] != '\0' || spec->bounds != nullptr)) {
         return "--as and resource limits";
     }
-    return !declared.secrets && spec->secrets != nullptr ? "secrets" : nullptr;
+    if (!declared.secrets && spec->secrets != nullptr) {
+        return "secrets";
+    }
+    return declared.chooses_shell ? nullptr : find_misread_part(spec, declared);
 }
 
 void nl_task_copy_options(Nodelink__V1__ShellOptions *options, const Nodelink__V1__TaskSpec *spec) {

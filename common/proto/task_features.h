@@ -16,6 +16,11 @@ extern const struct nl_task_field NL_TASK_FIELDS[];
 // What an agent's Hello declares. A stock agent sends no Hello, and so has none of these.
 struct nl_agent_features {
     bool input, hosts, shells, secrets;
+    bool chooses_shell;  // it uses bash by default, and honors the #! line of a command line
+    // It does not choose the shell, but uses bash for bash syntax if ShellOptions.health_check is
+    // set.
+    bool bash_for_checks;
+    bool busybox;  // its /bin/sh
 };
 struct nl_agent_features nl_task_agent_features(const Nodelink__V1__Hello *hello);
 // Sets the flag of every feature in an agent's Hello.

@@ -4,6 +4,7 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/shell/program.h"
 #include "common/shell/scan.h"
 
@@ -111,7 +112,18 @@ static const struct nl_bash_syntax SIGNAL_PREFIX = {"a signal name with SIG", FA
                                                     "the name without SIG, such as TERM", true};
 static const struct nl_bash_syntax PRINTF_QUOTE = {"printf %q", FAILS, "env printf %q", true};
 
+// The syntax from the tables above that the shell of BusyBox 1.35 has too.
+// clang-format off
+static const char *const IN_BUSYBOX[] = {
+    "&>", ">&FILE", "<(...) or >(...)", "[[ ... ]]", "$((...)) with ++, --, **, a comma or a base",
+    "$((++NAME))", "[^...] in a pattern", "$'...'", "${NAME/OLD/NEW}", "${NAME:OFFSET}",
+    "function NAME", "source", "let", "read with an option other than -r or -p", "ulimit -u",
+    "$RANDOM", "$HOSTNAME", "$EPOCHSECONDS", "echo -e", "== in a test", "set -o pipefail",
+    "trap on ERR, DEBUG or RETURN", "a signal name with SIG", nullptr};
+// clang-format on
+
 struct search {
+    bool for_busybox;
     const char *text;
     char *const *env;
     size_t n_env;
@@ -123,7 +135,10 @@ struct search {
 };
 
 static void note(struct search *search, const struct nl_bash_syntax *syntax) {
-    if (syntax != NULL && (search->found == NULL || (syntax->silent && !search->found->silent))) {
+    if (syntax == NULL || (search->for_busybox && nl_text_is_listed(syntax->syntax, IN_BUSYBOX))) {
+        return;
+    }
+    if (search->found == NULL || (syntax->silent && !search->found->silent)) {
         search->found = syntax;
     }
 }
@@ -292,15 +307,25 @@ static void on_extension(void *user, enum nl_shell_extension extension) {
     note(user, &EXTENSIONS[extension]);
 }
 
-const struct nl_bash_syntax *nl_shell_bash_syntax_with_env(const char *text, char *const *env,
-                                                           size_t n_env) {
+static const struct nl_bash_syntax *find(struct search search) {
     static const struct nl_shell_visitor VISITOR = {
         .command = on_command, .variable = on_variable, .extension = on_extension};
-    struct search search = {.text = text, .env = env, .n_env = n_env};
-    nl_shell_scan(text, &VISITOR, &search);
+    nl_shell_scan(search.text, &VISITOR, &search);
     return search.found;
 }
 
+const struct nl_bash_syntax *nl_shell_bash_syntax_with_env(const char *text, char *const *env,
+                                                           size_t n_env) {
+    return find((struct search){.text = text, .env = env, .n_env = n_env});
+}
+
 const struct nl_bash_syntax *nl_shell_bash_syntax(const char *text) {
-    return nl_shell_bash_syntax_with_env(text, NULL, 0);
+    return find((struct search){.text = text});
+}
+
+const struct nl_bash_syntax *nl_shell_syntax_missing_in(const char *sh, const char *text) {
+    if (strcmp(sh, "bash") == 0) {
+        return nullptr;
+    }
+    return find((struct search){.text = text, .for_busybox = strcmp(sh, "busybox") == 0});
 }

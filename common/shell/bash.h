@@ -17,6 +17,8 @@ const struct nl_bash_syntax *nl_shell_bash_syntax(const char *text);
 // The same for a command with these KEY=VALUE variables, which may set $HOSTNAME, for example.
 const struct nl_bash_syntax *nl_shell_bash_syntax_with_env(const char *text, char *const *env,
                                                            size_t n_env);
+// The same for a host whose /bin/sh is the program `sh`, such as "dash", "busybox" or "bash".
+const struct nl_bash_syntax *nl_shell_syntax_missing_in(const char *sh, const char *text);
 
 // Returns whether `text` or `env` appears to set the variable.
 bool nl_shell_sets_variable(const char *text, char *const *env, size_t n_env, const char *name);

@@ -10,6 +10,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/proto/display.h"
 #include "common/proto/messages.h"
 #include "common/proto/output.h"
 #include "common/proto/rerun.h"
@@ -536,7 +537,9 @@ static bool fill_run(struct nl_session_core *core, uint64_t now_ms, const struct
             options->keep_failed_ms = *core->config.keep_failed_ms;
         }
         options->record = core->config.record_sessions != NULL && *core->config.record_sessions;
-        options->health_check = nl_task_is_check(task->id, spec);
+        // The flag makes a 0.5.0 agent run bash syntax with bash.
+        options->health_check = nl_task_is_check(task->id, spec) ||
+                                (core->features.bash_for_checks && nl_spec_uses_shell(spec));
         options->hangs_up = nl_task_hangs_up(spec);
         options->start_within_ms = left_of(core, now_ms, nl_task_start_deadline_ms(task));
         options->finish_within_ms = left_of(core, now_ms, nl_task_finish_deadline_ms(task));

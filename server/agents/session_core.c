@@ -242,7 +242,7 @@ static const char *explain_unsupported(struct nl_session_core *core,
                  id, core->outdated);
     } else if (missing == nullptr) {
         return nullptr;
-    } else if (outdated) {
+    } else if (outdated && spec->builtin[0] != '\0') {
         snprintf(text, sizeof text,
                  "agent %s runs an early build of %s, which cannot receive files; use nodelink run "
                  "to download and install the new package there",

@@ -57,8 +57,8 @@ struct nl_run_options {
 // For run, job set and schedule add.
 #define NL_RUN_SHELL_ARGS \
     {"shell", 0, NL_ARG_STRING, NL_RUN_OPTION(spec.shell), "PROGRAM", NULL, \
-     "Shell, such as bash, that runs the health checks and a command that you give as one " \
-     "argument (default: /bin/sh; with --login, the Unix user's shell)"}, \
+     "Shell, such as zsh, that runs the health checks and a command that you give as one " \
+     "argument (default: bash, or else /bin/sh; with --login, the Unix user's shell)"}, \
     {"login", 0, NL_ARG_BOOL, NL_RUN_OPTION(spec.login), NULL, NULL, \
      "Run in the Unix user's login environment, as 'su -' does. The agent must run as root"}
 #define NL_RUN_AS_ARG(at) \

@@ -447,7 +447,7 @@ const struct nl_command NL_CMD_RUN = {
         "'db*'. Omit AGENTS if you use --all, --label, --hosts-from or --retry-failed. A run on "
         "several agents continues on the cluster if this client exits.\n"
         "\n"
-        "If you give one argument after '--', the host runs it with '/bin/sh -c', or with the "
+        "If you give one argument after '--', the host runs it with bash, or with the "
         "shell that --shell or --login selects. If you give several arguments, the host executes "
         "them without a shell. If CMD is '-', the client reads a script from standard input, and "
         "the host runs it with the interpreter in its #! line. A script without that line runs "

@@ -88,7 +88,7 @@ static int set_argv(struct nl_run_script *s, char *const *arguments, size_t n_ar
     }
     bool needs_file = s->large || strcmp(s->interpreter, "/bin/sh") != 0;
     if (!needs_file && n_arguments == 0) {
-        // No argv is needed, because the agent runs the text with /bin/sh by default.
+        // No argv is needed, because the agent runs the text with its default shell.
         return NL_OK;
     }
     s->argv = calloc(OWN_WORDS_MAX + n_arguments + 1, sizeof *s->argv);
@@ -125,7 +125,7 @@ static int convert_line_ends(const struct nl_cli *cli, char *text) {
               stderr);
     } else if (ends == NL_LINE_ENDS_DOUBTFUL) {
         return nl_warnings_report_one(
-            cli, NL_RULE_LINE_ENDINGS, NL_MISTAKE_MINOR,
+            cli, NL_RULE_LINE_ENDINGS, NL_MISTAKE_HARMFUL,
             "some lines of the script have Windows line endings, which add a carriage return to "
             "the last argument",
             "remove them with sed 's/\\r$//', or quote an intended one");

@@ -11,7 +11,7 @@
 struct nl_run_script {
     char *text;         // owned
     char *interpreter;  // owned; or NULL
-    char **argv;        // owned array with the command to execute; NULL means `/bin/sh -c TEXT`
+    char **argv;        // owned array with the command to execute; NULL: `text` is a command line
     size_t n_argv;
     bool large;  // the text is sent as standard input, and `what` is displayed
     char what[72];

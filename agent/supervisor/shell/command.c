@@ -15,6 +15,7 @@
 #include "common/base/text.h"
 #include "common/proto/script.h"
 #include "common/shell/bash.h"
+#include "common/shell/interpreter.h"
 
 #define SH "/bin/sh"
 #define LETTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz_"
@@ -189,6 +190,11 @@ static const char *find_bash(void) {
     return NULL;
 }
 
+static const char *default_shell(void) {
+    const char *bash = find_bash();
+    return bash != NULL ? bash : SH;
+}
+
 // ---- commands ----------------------------------------------------------------
 
 // A command line, or a script that is sent as one.
@@ -196,7 +202,28 @@ struct shell_text {
     const char *shell, *text;  // text NULL: the task is something else
     char *const *args;         // from $0 on
     size_t n_args;
+    struct nl_interpreter line;  // `shell` may point into it
 };
+
+// Replaces sh with bash if the text has syntax that sh would misread.
+static int use_bash_if_needed(struct shell_text *t, char reason[256]) {
+    char system[64];
+    sup_system_shell(system, sizeof system);
+    const char *sh = has_name(t->shell, " sh ") ? system : basename(t->shell);
+    const struct nl_bash_syntax *syntax = nl_shell_syntax_missing_in(sh, t->text);
+    if (syntax == NULL) {
+        return NL_OK;
+    }
+    t->shell = find_bash();
+    if (t->shell == NULL) {
+        nl_text_format(reason, 256,
+                       "the command uses bash syntax (%.40s), but this host has no bash; install "
+                       "bash, rewrite the command for /bin/sh, or use --shell sh",
+                       syntax->syntax);
+        return NL_EINVAL;
+    }
+    return NL_OK;
+}
 
 // `usual` is the shell for a task that names none.
 static int find_shell_text(const struct sup_command_request *request, const char *usual,
@@ -211,25 +238,17 @@ static int find_shell_text(const struct sup_command_request *request, const char
     } else {
         return NL_OK;
     }
-    if (nl_script_names_sh(ret->text)) {
-        ret->shell = SH;
+    bool has_line = nl_interpreter_of(ret->text, &ret->line);
+    if (has_line) {
+        ret->shell = ret->line.program;
+        ret->text = ret->line.script;
     }
-    bool guarded =
-        request->health_check && request->shell[0] == '\0' && strcmp(ret->shell, SH) == 0;
-    const struct nl_bash_syntax *syntax = guarded ? nl_shell_bash_syntax(ret->text) : NULL;
-    if (syntax == NULL || is_one_of_shells(SH, " bash ")) {
-        return NL_OK;
-    }
-    ret->shell = find_bash();
-    if (ret->shell == NULL) {
-        nl_text_format(
-            reason, 256,
-            "the health check uses bash syntax (%.40s), but this host has no bash; install "
-            "bash, rewrite the check for /bin/sh, or use --shell sh",
-            syntax->syntax);
-        return NL_EINVAL;
-    }
-    return NL_OK;
+    // The usual shell is sh on a host without bash, and with --login for some accounts. A misread
+    // health check would pass a broken host, so a plain "#!/bin/sh" does not bind it.
+    bool is_open = !has_line || (request->health_check && nl_script_names_sh(ret->text));
+    bool may_misread =
+        is_open && request->shell[0] == '\0' && has_name(ret->shell, " sh ash dash ");
+    return may_misread ? use_bash_if_needed(ret, reason) : NL_OK;
 }
 
 static bool has_memory_dir(struct statfs *ret) {
@@ -330,21 +349,25 @@ static void add_text_as_file(struct sup_command *command, const char *prefix,
                              const struct shell_text *t) {
     struct sup_words *argv = &command->argv;
     add_script_wrapper(command, prefix, t->text);
-    if (t->n_args == 0) {
-        sup_words_add(argv, t->shell);
-        return;
+    if (t->n_args > 0) {
+        sup_words_add(argv, SH);
+        sup_words_add(argv, "-c");
+        sup_words_add(argv, NL_SCRIPT_WITH_ARGUMENTS);
+        sup_words_add(argv, "script");
     }
-    const char *line = NL_SCRIPT_WITH_ARGUMENTS;
-    const char *const words[] = {SH, "-c", line, "script", t->shell, NL_SCRIPT_FILE};
-    for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
-        sup_words_add(argv, words[i]);
+    sup_words_add(argv, t->shell);
+    if (t->line.argument[0] != '\0') {
+        sup_words_add(argv, t->line.argument);
     }
-    sup_words_add_all(argv, t->args + 1, t->n_args - 1);
+    if (t->n_args > 0) {
+        sup_words_add(argv, NL_SCRIPT_FILE);
+        sup_words_add_all(argv, t->args + 1, t->n_args - 1);
+    }
 }
 
 static void add_shell_text(struct sup_command *command, const char *prefix,
                            const struct shell_text *t) {
-    if (!is_posix_shell(t->shell)) {
+    if (!is_posix_shell(t->shell) || t->line.argument[0] != '\0') {
         add_text_as_file(command, prefix, t);
         return;
     }
@@ -398,7 +421,7 @@ int sup_command_build(const struct sup_command_request *request, char reason[256
                       struct sup_command *ret) {
     struct shell_text t;
     *ret = (struct sup_command){0};
-    int rv = find_shell_text(request, SH, reason, &t);
+    int rv = find_shell_text(request, default_shell(), reason, &t);
     return rv == NL_OK ? add_command(ret, request, &t) : rv;
 }
 
@@ -490,11 +513,9 @@ static void add_first_shell(struct sup_command *command, const char *shell, bool
 int sup_command_build_login(const struct sup_command_request *request,
                             const struct sup_login_request *login, char reason[256],
                             struct sup_command *ret) {
-    // Service accounts have no shell of their own, but --as runs commands for them too. They
-    // get bash, because --login turns off the warning about bash syntax.
+    // Service accounts have no shell of their own, but --as runs commands for them too.
     bool usable = login->shell[0] != '\0' && !has_name(login->shell, " nologin false true ");
-    const char *shell = usable ? login->shell : find_bash();
-    shell = shell != NULL ? shell : SH;
+    const char *shell = usable ? login->shell : default_shell();
     bool profile = login->profile && !login->interactive;
     struct shell_text t;
     struct code code = {0};
@@ -517,7 +538,7 @@ int sup_command_build_login(const struct sup_command_request *request,
         put_quoted(&code, shell);
         put(&code, " -l");
     } else if (profile && t.text != NULL && t.n_args == 0 && strcmp(t.shell, shell) == 0 &&
-               is_posix_shell(shell)) {
+               is_posix_shell(shell) && t.line.argument[0] == '\0') {
         put_in_login_shell(&code, t.text);
     } else {
         rv = put_exec(&code, request, &t, reason);

@@ -113,11 +113,11 @@ function commandOptions() {
   const node = h(
     "details",
     {},
-    h("summary", {}, "Shell options (the default is /bin/sh)"),
+    h("summary", {}, "Shell options (the default is bash)"),
     h(
       "div",
       { class: "stack" },
-      optional("Shell", shell, "For example bash."),
+      optional("Shell", shell, "For example zsh."),
       h("label", {}, "Environment", login),
       silenced.node,
     ),

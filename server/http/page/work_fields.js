@@ -110,7 +110,7 @@ export function settingFields({ field, definition }, at) {
     }),
     field({ name: "Working directory", path: [...at, "working_dir"] }),
     field({ name: "Variables", path: [...at, "env"], ...env }),
-    field({ name: "Shell", path: [...at, "shell"], hint: "For example bash. If empty, /bin/sh." }),
+    field({ name: "Shell", path: [...at, "shell"], hint: "For example zsh. If empty, bash." }),
     field({ name: "Use the environment of a login", path: [...at, "login"], type: CHECK }),
     field({
       name: "Keep the output private",

@@ -90,6 +90,10 @@ def system_shell(c, directory, program):
     return mounted(c, "-t", "overlay", "-o", f"lowerdir={directory}:{binaries}", "bin", binaries)
 
 
+def without_bash(c):
+    return mounted(c, "--bind", "/dev/null", shutil.which("bash"))
+
+
 def absent():
     """Returns a command line that succeeds only if no process has it among its arguments."""
     return f"pgrep -f {new_id('absent')}; [ $? = 1 ]"
@@ -109,10 +113,12 @@ def test_no_shell_shows_its_command(c, flags):
 
 @pytest.mark.parametrize("program", ["dash", "bash", "busybox"])
 def test_what_a_command_line_observes(c, tmp_path, program):
-    with system_shell(c, tmp_path, program):
+    shell = "/bin/bash" if program == "bash" else "/bin/sh"
+    with (system_shell(c, tmp_path, program),
+          contextlib.nullcontext() if program == "bash" else without_bash(c)):
         line = "echo $0 $#; cat; set | grep -c '^_nl'; ls /proc/$$/fd; exit 7"
         r = c.nl("run", "a1", "-i", "--", line, input="input\n")
-        assert (r.returncode, r.stdout.split()) == (7, "/bin/sh 0 input 0 0 1 2".split())
+        assert (r.returncode, r.stdout.split()) == (7, f"{shell} 0 input 0 0 1 2".split())
         assert run(c, "--", "-", "a b", input='echo "$0:$1"') == "script:a b\n"
         assert c.nl("run", "a1", "--", "-", input=f"pgrep -f {new_id('absent')}").returncode == 1
         assert run(c, "--", "-", input=f"! pgrep -f {new_id('absent')}") == ""
@@ -139,12 +145,43 @@ def test_a_check_in_bash_syntax_can_fail(c, tmp_path):
 
     with system_shell(c, tmp_path, "dash"):
         assert rollout("false &>/dev/null").returncode != 0
-        assert rollout("false &>/dev/null", "--shell", "sh", timeout="1h").returncode == 0
+        assert "[bash-syntax]" in rollout("false &>/dev/null", "--shell", "sh").stderr
+        assert rollout("false &>/dev/null", "--shell", "sh", "--no-warn", "bash-syntax",
+                       timeout="1h").returncode == 0
         assert between("false &>/dev/null").returncode != 0
         assert between("true &>/dev/null").returncode == 0
-        with mounted(c, "--bind", "/dev/null", shutil.which("bash")):
+        with without_bash(c):
             assert between("true &>/dev/null").returncode != 0
         assert "this host has no bash" in json.dumps(c.json("task", "list"))
+
+
+@pytest.mark.parametrize("flags", [(), ("--as", USER), LOGIN, ("--login",)])
+def test_a_guard_is_not_skipped(c, flags):
+    """The login shell of root is /bin/sh here."""
+    guard = "if [[ -e / ]]; then exit 3; fi"
+    for line, code in ((guard, 3), ("#!/bin/bash -e\nfalse", 1), ("\n#!/bin/sh -e\nfalse", 1),
+                       ("#!/usr/bin/env perl\nexit 2 * 2;\n__END__", 4)):
+        r = c.nl("run", "a1", *flags, "--", f"{line}\necho ran")
+        assert (r.returncode, r.stdout) == (code, "") and "warning" not in r.stderr, r.stderr
+    assert c.nl("run", "a1", *flags, "--", "-", "x", input=guard).returncode == 3
+
+
+def test_bash_is_the_default_everywhere(c):
+    run(c, "--", "-", input=PADDING + IS_BASH)
+    run(c, "--", f"#!/bin/sh\n! {IS_BASH}")
+    assert run(c, "-i", "--", "#!/bin/bash -e\ncat", input="input") == "input"
+    hooks = [word for flag in ("--before", "--after", "--verify") for word in (flag, IS_BASH)]
+    do(c, "job", "set", "in-bash", "--on", "a1", "--hooks-on", "a2", *hooks, "--secret", "s=-",
+       "--", f"#!/bin/bash -e\n{IS_BASH}; test -s $NODELINK_SECRETS/s", input="value")
+    do(c, "job", "run", "in-bash")
+
+
+@pytest.mark.parametrize("program", ["dash", "busybox"])
+def test_a_host_without_bash_runs_only_what_it_understands(c, tmp_path, program):
+    with system_shell(c, tmp_path, program), without_bash(c):
+        r = c.nl("run", "a1", "--", "((1)) && exit; echo ran")
+        assert (r.returncode, r.stdout) == (125, "") and "this host has no bash" in r.stderr
+        assert (c.nl("run", "a1", "--", "[[ -e / ]]").returncode == 0) == (program == "busybox")
 
 
 def test_the_agent_reports_its_shell(c):

@@ -45,6 +45,35 @@ static void rows_name_real_fields(void **state) {
     }
 }
 
+static bool can_run(const Nodelink__V1__Hello *hello, const char *cmd) {
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    spec.cmd = nl_message_text(cmd);
+    return nl_task_undeclared_feature(&spec, nl_task_agent_features(hello)) == NULL;
+}
+
+static void an_older_agent_gets_no_command_that_it_would_misread(void **state) {
+    Nodelink__V1__Hello hello = NODELINK__V1__HELLO__INIT;
+    Nodelink__V1__HostFacts facts = NODELINK__V1__HOST_FACTS__INIT;
+    (void)state;
+    assert_false(can_run(&hello, "[[ -e a ]] && exit"));
+    assert_true(can_run(&hello, "#!/bin/sh\na"));
+
+    nl_task_declare_features(&hello);
+    hello.version = nl_message_text("0.6.0");
+    hello.facts = &facts;
+    assert_true(can_run(&hello, "#!/bin/bash -e\na"));
+    assert_false(nl_task_agent_features(&hello).bash_for_checks);
+
+    facts.supervisor_version = nl_message_text("0.5.0+80b870f");
+    assert_false(can_run(&hello, "#!/bin/bash -e\na"));
+    assert_true(can_run(&hello, "#!/bin/bash\n((a)) && exit"));
+    assert_true(nl_task_agent_features(&hello).bash_for_checks);
+
+    facts.sh = nl_message_text("busybox");
+    assert_true(can_run(&hello, "source a &>b"));
+    assert_false(can_run(&hello, "source a; ((a)) && exit"));
+}
+
 static void an_agent_must_declare_features(void **state) {
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
     Nodelink__V1__ShellOptions options = NODELINK__V1__SHELL_OPTIONS__INIT;
@@ -124,6 +153,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_field_of_the_spec_has_one_row),
         cmocka_unit_test(rows_name_real_fields),
+        cmocka_unit_test(an_older_agent_gets_no_command_that_it_would_misread),
         cmocka_unit_test(an_agent_must_declare_features),
         cmocka_unit_test(releases_before_0_5_are_outdated),
         cmocka_unit_test(options_make_a_command_more_than_plain),

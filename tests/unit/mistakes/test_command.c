@@ -66,24 +66,23 @@ static void expect_correct(const char *const *commands, size_t n, const Nodelink
 static void bash_syntax(void **state) {
     (void)state;
     static const struct mistake_case WRONG[] = {
-        {"check &>/dev/null", HARMFUL,
-         "--shell bash (shell: bash in YAML and HTTP), or write >FILE"},
-        {"a |& b", MINOR, "|& needs bash"},
+        {"#!/bin/sh\ncheck &>/dev/null", HARMFUL, "#!/bin/bash, or write >FILE"},
+        {"\n#!/usr/bin/env -S sh -e\n[[ -e a ]]", HARMFUL, "#!/bin/bash"},
+        {"#!/bin/sh\na |& b", MINOR, "|& needs bash"},
         {"argv:sh -ec `source a`", HARMFUL, "bash -c"},
         {"sudo /bin/sh -c 'a &>b'", HARMFUL, "bash -c"},
         {"argv:/bin/sh -c `#!/bin/sh\nsource a` script x", HARMFUL, "#!/bin/bash"},
-        {"SHELL=/bin/bash\nbackup", MINOR, "--shell bash"},
-        {"echo 's/(a)/\\1/' >script.sed", MINOR, "echo replaces \\1"},
-        {"echo \"C:\\new\"", MINOR, "printf '%s\\n'"},
     };
     static const char *const CORRECT[] = {
+        "check &>/dev/null",
+        "#!/bin/bash -e\n[[ -e a ]]",
+        "#!/usr/bin/python3\nsource = [[1]]",
+        "argv:/bin/sh -c `source a` script x",
         "argv:bash -c `a &>b`",
         "argv:docker exec c sh -c `a &>b`",
-        "SHELL=/bin/bash tmux new -d",
-        "SHELL=/bin/sh\nbackup",
-        "echo '\\.php$' a\\ b; /usr/bin/env echo 'a\\n'",
+        "SHELL=/bin/bash\nbackup",
+        "echo 's/(a)/\\1/' >script.sed",
         "#!/bin/sh\necho 'a\\tb'",
-        "argv:echo a\\n",
     };
     expect_all(NL_RULE_BASH_SYNTAX, WRONG, COUNT(WRONG), NULL);
     expect_correct(CORRECT, COUNT(CORRECT), NULL);
@@ -93,24 +92,32 @@ static void bash_syntax_depends_on_the_spec(void **state) {
     (void)state;
     Nodelink__V1__TaskSpec spec = spec_of("a &>b");
     spec.shell = nl_message_text("/bin/sh");
-    expect_none(&spec, NULL);
+    expect_spec(&spec, NULL, NL_RULE_BASH_SYNTAX, HARMFUL, "--shell bash");
     spec = spec_of("a &>b");
     spec.login = true;
     expect_none(&spec, NULL);
 
-    char *env[] = {nl_message_text("HOSTNAME=web"), nl_message_text("SHELL=/bin/bash")};
+    char *env[] = {nl_message_text("HOSTNAME=web")};
     spec = spec_of("echo $HOSTNAME");
+    spec.shell = nl_message_text("sh");
     spec.env = env;
     spec.n_env = 1;
     expect_none(&spec, NULL);
-    spec.n_env = 2;
-    expect_spec(&spec, NULL, NL_RULE_BASH_SYNTAX, MINOR, "SHELL does not select");
+}
 
-    struct nl_mistakes found = {0};
-    spec = spec_of("a |& b");
-    nl_mistakes_of_command(&spec, &(struct nl_command_context){.field = "verify", .is_check = true},
-                           &found);
-    assert_int_equal(found.items[0].level, HARMFUL);
+static void changes_of_the_shell(void **state) {
+    (void)state;
+    static const char *const CHANGED[] = {"#!/bin/bash -e\na", "a &>b", "echo 'a\\nb' >c"};
+    static const char *const SAME[] = {"#!/bin/sh\necho 'a\\n'", "printf 'a\\n'", "echo '\\.php'",
+                                       "argv:echo a\\n"};
+    for (size_t i = 0; i < COUNT(CHANGED); i++) {
+        const Nodelink__V1__TaskSpec spec = spec_of(CHANGED[i]);
+        assert_non_null(nl_command_shell_change(&spec));
+    }
+    for (size_t i = 0; i < COUNT(SAME); i++) {
+        const Nodelink__V1__TaskSpec spec = spec_of(SAME[i]);
+        assert_null(nl_command_shell_change(&spec));
+    }
 }
 
 static void scripts_are_checked_without_their_wrapper(void **state) {
@@ -150,10 +157,12 @@ static void no_shell(void **state) {
         {"argv:env TOKEN=secret a | b", HARMFUL, "-- 'COMMAND LINE'"},
         {"argv:grep -c `'a b'` f", MINOR, "the quotes in 'a b'"},
         {"argv:find /x -name \"f*\"", MINOR, "only once"},
-        {"argv:rm -f dir/*.gz", MINOR, "-- 'rm -f dir/*.gz'"},
-        {"argv:sudo -u app mkdir a/{b,c}", MINOR, "one file name"},
-        {"argv:grep error /var/log/*.log", MINOR, "one file name"},
-        {"argv:ls ~", MINOR, "home directory"},
+        {"argv:rm -f dir/*.gz", HARMFUL, "-- 'rm -f dir/*.gz'"},
+        {"argv:sudo -u app mkdir a/{b,c}", HARMFUL, "one file name"},
+        {"argv:grep error /var/log/*.log", HARMFUL, "one file name"},
+        {"argv:grep --include *.log /api/.* logs", MINOR, "one file name"},
+        {"argv:cat page?id=1", MINOR, "one file name"},
+        {"argv:ls ~", HARMFUL, "home directory"},
         {"argv:deploy --config ~/app.conf", MINOR, "home directory"},
         {"argv:echo `on $HOSTNAME`", MINOR, "'$HOSTNAME'"},
         {"argv:deploy --host=${NODELINK_AGENT_ID}", MINOR, "'${NODELINK_AGENT_ID}'"},
@@ -163,6 +172,11 @@ static void no_shell(void **state) {
         {"argv:sudo source a", MINOR, "part of a shell"},
         {"argv:`ls -l`", MINOR, "name of the program"},
     };
+    expect_all(NL_RULE_NO_SHELL, WRONG, COUNT(WRONG), NULL);
+}
+
+static void no_shell_is_often_right(void **state) {
+    (void)state;
     static const char *const CORRECT[] = {
         "argv:grep \"error\" log.json",
         "argv:tr -d '",
@@ -192,10 +206,10 @@ static void no_shell(void **state) {
         "argv:usermod -p $6$AB$CD app",
         "argv:dpkg-query -W -f `${Package} ${Version}`",
         "argv:dpkg-query -W -f=${Version} bash",
+        "argv:ls /srv/{a},{b}",
         "argv:ls Main$Inner.class [id].js",
         "argv:`/opt/My App/run` a",
     };
-    expect_all(NL_RULE_NO_SHELL, WRONG, COUNT(WRONG), NULL);
     expect_correct(CORRECT, COUNT(CORRECT), NULL);
 }
 
@@ -356,7 +370,9 @@ int main(void) {
         cmocka_unit_test(bash_syntax),
         cmocka_unit_test(bash_syntax_depends_on_the_spec),
         cmocka_unit_test(scripts_are_checked_without_their_wrapper),
+        cmocka_unit_test(changes_of_the_shell),
         cmocka_unit_test(no_shell),
+        cmocka_unit_test(no_shell_is_often_right),
         cmocka_unit_test(cron_escape),
         cmocka_unit_test(parameter_spelling),
         cmocka_unit_test(empty_value),
