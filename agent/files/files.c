@@ -25,6 +25,7 @@
 #include "common/tree/sink.h"
 #include "common/tree/source.h"
 #include "common/tree/survey.h"
+#include "common/tree/walk.h"
 
 enum {
     PIECE = 256 * 1024 + 64,
@@ -409,6 +410,10 @@ static int send_files(const char *const *paths, size_t n, const struct nl_tree_p
     }
     if (flags.size && nl_tree_count(paths, n, &flags.excludes, COUNT_MS, &size)) {
         nl_tree_source_tell_size(source, size);
+    }
+    // The client decides whether this is a failure, because only the client knows --no-warn.
+    if (nl_tree_excludes_everything(paths, n, &flags.excludes)) {
+        fputs(NL_TREE_ALL_EXCLUDED "\n", stderr);
     }
     nl_tree_source_go_on(source, from);
     read_client_request(source);

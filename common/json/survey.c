@@ -10,13 +10,10 @@ void nl_json_survey_mistakes(const json_t *report, const char *host,
                              const struct nl_copy_intent *intent, struct nl_mistakes *found) {
     const struct nl_copy_effects effects = {
         .host = host,
+        .unknown = !json_is_object(report),
         .creates_directory = json_is_true(json_object_get(report, "creates_directory")),
         .nested = nl_member_text(report, "nested"),
         .replaced = nl_member_text(report, "replaced"),
-        .replaced_bytes = get_number(report, "replaced_bytes"),
-        .new_owners = get_number(report, "new_owners"),
-        .directory = nl_member_text(report, "directory"),
-        .old_owner = nl_member_text(report, "old_owner"),
-        .new_owner = nl_member_text(report, "new_owner")};
+        .replaced_bytes = get_number(report, "replaced_bytes")};
     nl_mistakes_of_copy(intent, &effects, found);
 }

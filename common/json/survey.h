@@ -6,7 +6,8 @@
 
 #include "common/mistakes/copy.h"
 
-// Adds the mistakes that the report of `host` shows. `report` may be NULL.
+// Adds the mistakes that the report of `host` shows. `report` is NULL if the host has not
+// answered.
 void nl_json_survey_mistakes(const json_t *report, const char *host,
                              const struct nl_copy_intent *intent, struct nl_mistakes *found);
 

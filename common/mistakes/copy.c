@@ -41,7 +41,6 @@ static bool is_on(const struct nl_mistakes *found, enum nl_mistake_rule rule) {
 
 bool nl_copy_may_be_mistaken(const struct nl_copy_intent *intent, const struct nl_mistakes *found) {
     return (is_on(found, NL_RULE_LITERAL_TARGET) && nl_target_looks_unexpanded(intent->target)) ||
-           (is_on(found, NL_RULE_DIRECTORY_OWNER) && intent->preserves_owners) ||
            (is_on(found, NL_RULE_NESTED_COPY) && intent->may_nest) ||
            (is_on(found, NL_RULE_EMPTY_INPUT) && intent->empty_input);
 }
@@ -83,23 +82,20 @@ static void add_literal_target(const char *target, const char *host, struct nl_m
     nl_mistakes_add(found, NL_RULE_LITERAL_TARGET, NL_MISTAKE_HARMFUL, "path", text, fix);
 }
 
-static void add_directory_owner(const struct nl_copy_effects *e, struct nl_mistakes *found) {
-    char place[PLACE_SIZE], text[NL_MISTAKE_TEXT_SIZE], more[40] = "";
-    if (e->new_owners > 1) {
-        snprintf(more, sizeof more, " (and %" PRIu64 " more)", e->new_owners - 1);
-    }
-    snprintf(text, sizeof text, "-p would give the existing directory %s of %.32s to %.32s%s",
-             format_place(e->host, e->directory, place), e->old_owner, e->new_owner, more);
-    nl_mistakes_add(found, NL_RULE_DIRECTORY_OWNER, NL_MISTAKE_HARMFUL, "preserve", text,
-                    "leave out -p, or choose the owner with --owner USER:GROUP");
-}
-
 static void add_empty_input(const struct nl_copy_effects *e, struct nl_mistakes *found) {
     char place[PLACE_SIZE], text[NL_MISTAKE_TEXT_SIZE];
-    snprintf(text, sizeof text, "the input is empty, and would replace the %" PRIu64 " bytes of %s",
-             e->replaced_bytes, format_place(e->host, e->replaced, place));
+    if (e->unknown) {
+        snprintf(
+            text, sizeof text,
+            "the input is empty, and might replace a file on %.64s, which could not be checked",
+            e->host);
+    } else {
+        snprintf(text, sizeof text,
+                 "the input is empty, and would replace the %" PRIu64 " bytes of %s",
+                 e->replaced_bytes, format_place(e->host, e->replaced, place));
+    }
     nl_mistakes_add(found, NL_RULE_EMPTY_INPUT, NL_MISTAKE_HARMFUL, "input", text,
-                    "check the command that produces the input, or copy an empty file instead");
+                    "check the command that produces the input");
 }
 
 static void add_nested_copy(const struct nl_copy_effects *e, struct nl_mistakes *found) {
@@ -108,7 +104,10 @@ static void add_nested_copy(const struct nl_copy_effects *e, struct nl_mistakes 
     snprintf(text, sizeof text,
              "the source is copied into the target directory, so the copy would create %s",
              format_place(e->host, e->nested, place));
-    snprintf(fix, sizeof fix, "to copy only its contents, end the source with '%.200s/.'", name);
+    snprintf(fix, sizeof fix,
+             "to update the target, end the source with '%.200s/.'; to copy into it, end the "
+             "target with '/'",
+             name);
     nl_mistakes_add(found, NL_RULE_NESTED_COPY, NL_MISTAKE_HARMFUL, "path", text, fix);
 }
 
@@ -117,13 +116,10 @@ void nl_mistakes_of_copy(const struct nl_copy_intent *intent, const struct nl_co
     if (effects->creates_directory && nl_target_looks_unexpanded(intent->target)) {
         add_literal_target(intent->target, effects->host, found);
     }
-    if (intent->preserves_owners && effects->new_owners > 0) {
-        add_directory_owner(effects, found);
-    }
     if (intent->may_nest && effects->nested != NULL && *effects->nested != '\0') {
         add_nested_copy(effects, found);
     }
-    if (intent->empty_input && effects->replaced_bytes > 0) {
+    if (intent->empty_input && (effects->unknown || effects->replaced_bytes > 0)) {
         add_empty_input(effects, found);
     }
 }

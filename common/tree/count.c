@@ -26,6 +26,7 @@ static uint64_t count_file_bytes(const FTSENT *e) {
 struct root {
     char name[NL_TREE_NAME_MAX + 1];  // in the stream
     size_t path_len;
+    bool inside;  // see nl_tree_is_excluded
 };
 
 static bool is_excluded(const struct nl_tree_excludes *excludes, struct root *root,
@@ -37,11 +38,12 @@ static bool is_excluded(const struct nl_tree_excludes *excludes, struct root *ro
     if (e->fts_level == FTS_ROOTLEVEL) {
         nl_tree_path_name(e->fts_path, root->name, sizeof root->name);
         root->path_len = strlen(e->fts_path);
-        return nl_tree_is_excluded(excludes, root->name, e->fts_info == FTS_D);
+        root->inside = nl_tree_path_ends_with_slash(e->fts_path);
+        return nl_tree_is_excluded(excludes, root->name, e->fts_info == FTS_D, root->inside);
     }
     const char *rest = e->fts_path + root->path_len;
     snprintf(name, sizeof name, "%s/%.4095s", root->name, rest + strspn(rest, "/"));
-    return nl_tree_is_excluded(excludes, name, e->fts_info == FTS_D);
+    return nl_tree_is_excluded(excludes, name, e->fts_info == FTS_D, root->inside);
 }
 
 bool nl_tree_count(const char *const *paths, size_t n, const struct nl_tree_excludes *excludes,

@@ -46,12 +46,11 @@ enum nl_tree_query {
     NL_TREE_QUERY_DIGEST = 'u',
 };
 
-// The kind of copy that a top-level directory belongs to. It is part of the directory's stamp
-// (origin.h), which is also the size in its query.
+// What a top-level directory does with a target directory that exists (README.md). This is part of
+// the directory's stamp (origin.h), which is also the size in its query.
 enum nl_tree_scope {
-    NL_TREE_TO_ONE = 0,
-    NL_TREE_TO_MANY = 1,
-    NL_TREE_TO_MANY_AGAIN = 2,  // repeats a copy that has finished on only some of its hosts
+    NL_TREE_MAY_NEST = 0,
+    NL_TREE_NEVER_NESTS = 2,  // updates its own copy, and is refused by that of another source
 };
 
 enum { NL_TREE_QUERY_NAME_AT = 1 + 8 };

@@ -263,12 +263,17 @@ static bool matches(const struct nl_tree_pattern *p, const char *name, bool is_d
     return is_at_end(p, &now) && (is_dir || !p->only_directories);
 }
 
-bool nl_tree_is_excluded(const struct nl_tree_excludes *excludes, const char *name, bool is_dir) {
+bool nl_tree_is_excluded(const struct nl_tree_excludes *excludes, const char *name, bool is_dir,
+                         bool inside) {
     if (excludes == NULL || strcmp(name, NL_TREE_CONTENTS) == 0) {
         return false;
     }
-    if (strncmp(name, "./", 2) == 0) {
-        name += 2;
+    if (inside || strncmp(name, "./", 2) == 0) {
+        const char *slash = strchr(name, '/');
+        if (slash == NULL) {
+            return false;
+        }
+        name = slash + 1;
     }
     for (size_t i = 0; i < excludes->n; i++) {
         if (matches(excludes->patterns[i], name, is_dir)) {

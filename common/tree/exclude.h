@@ -20,7 +20,10 @@ const char *nl_tree_excludes_add(struct nl_tree_excludes *excludes, const char *
 void nl_tree_excludes_close(struct nl_tree_excludes *excludes);
 
 // Returns whether a pattern matches this name of a stream, or one of the directories in the name.
+// `inside` means that the name's source ends with a slash. As in rsync, the patterns then see only
+// the part of the name below the source.
 // `excludes` may be NULL. For each pattern, the time is linear in the length of the name.
-bool nl_tree_is_excluded(const struct nl_tree_excludes *excludes, const char *name, bool is_dir);
+bool nl_tree_is_excluded(const struct nl_tree_excludes *excludes, const char *name, bool is_dir,
+                         bool inside);
 
 #endif

@@ -122,13 +122,7 @@ void nl_tree_origin_write(int parent, const char *name, struct nl_tree_origin or
     if (dir < 0) {
         return;
     }
-    int rv;
-    if (origin.state == NL_TREE_UNMARKED) {
-        rv = fremovexattr(dir, ATTRIBUTE);
-    } else {
-        rv = fsetxattr(dir, ATTRIBUTE, &origin, sizeof origin, 0);
-    }
-    if (rv != 0 && errno == ENOTSUP) {
+    if (fsetxattr(dir, ATTRIBUTE, &origin, sizeof origin, 0) != 0 && errno == ENOTSUP) {
         write_mark_file(dir, &origin);
     }
     close(dir);

@@ -1,5 +1,5 @@
-// Marks a directory that a copy has created under the target's own name, so that a retry does not
-// mistake it for a directory to copy into (README.md). All calls block.
+// Marks a directory that a copy has created under the target's own name, so that a later copy does
+// not mistake it for a directory to copy into (README.md). All calls block.
 #ifndef NODELINK_COMMON_TREE_ORIGIN_H
 #define NODELINK_COMMON_TREE_ORIGIN_H
 
@@ -10,7 +10,7 @@
 enum nl_tree_origin_state {
     NL_TREE_UNMARKED = 0,
     NL_TREE_UNFINISHED = 'u',
-    NL_TREE_FINISHED = 'f',  // on this host, by a copy to many hosts
+    NL_TREE_FINISHED = 'f',
 };
 
 enum { NL_TREE_ORIGIN_HASH_LEN = 8 };

@@ -15,6 +15,10 @@ bool nl_tree_path_is_contents(const char *path) {
     return (len == 1 || len == 2) && strncmp(last, "..", len) == 0;
 }
 
+bool nl_tree_path_ends_with_slash(const char *path) {
+    return path[0] != '\0' && path[strlen(path) - 1] == '/';
+}
+
 bool nl_tree_path_is_pattern(const char *path) {
     return strpbrk(path, "*?[\\") != NULL;
 }

@@ -17,6 +17,7 @@
 size_t nl_tree_path_home_len(const char *path);
 // Whether the last component is "." or "..".
 bool nl_tree_path_is_contents(const char *path);
+bool nl_tree_path_ends_with_slash(const char *path);
 // Whether the path has a wildcard or a backslash.
 bool nl_tree_path_is_pattern(const char *path);
 // Whether a remote source needs NL_TREE_FLAG_EXPAND.

@@ -188,13 +188,21 @@ static bool takes_target_name(const struct nl_tree_sink *s, const struct nl_tree
 // Marks the target as an unfinished copy of this directory, so that a retry finds it.
 static void mark_unfinished(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
     s->origin = nl_tree_origin_of(e);
-    s->to_many = nl_tree_origin_scope(e) != NL_TREE_TO_ONE;
     nl_tree_origin_write(s->target.root, s->target.as, s->origin, NULL);
+}
+
+// Gives a new directory its owner at once, because a resumed copy would leave that unchanged. A
+// failure is reported when the directory gets its other attributes.
+static void preserve_owner(const struct nl_tree_sink *s, const struct nl_tree_location *at,
+                           const struct nl_tree_attributes *a) {
+    if (s->options.preserve) {
+        (void)nl_tree_own_folder(at->dir->fd, at->name, a->uid, a->gid);
+    }
 }
 
 // Returns whether the directory exists afterwards.
 static bool create_dir(struct nl_tree_sink *s, const struct nl_tree_entry *e,
-                       const struct nl_tree_location *at) {
+                       const struct nl_tree_location *at, const struct nl_tree_attributes *a) {
     if (s->options.dry_run) {
         if (nl_sink_could_write(s, at->dir) && nl_sink_could_own(s, at->dir)) {
             count_folder(s, true);
@@ -216,6 +224,7 @@ static bool create_dir(struct nl_tree_sink *s, const struct nl_tree_entry *e,
         }
         return false;
     }
+    preserve_owner(s, at, a);
     if (takes_target_name(s, e)) {
         mark_unfinished(s, e);
     }
@@ -234,8 +243,10 @@ static void restrict_root_mode(struct nl_tree_sink *s, mode_t mode) {
     }
 }
 
+// Removes the owner from `a` unless this copy has created the directory. Otherwise a copy of
+// overlay/etc would give /etc to the owner of the source.
 static bool reuse_dir(struct nl_tree_sink *s, mode_t mode, const struct nl_tree_location *at,
-                      const struct nl_tree_attributes *a) {
+                      struct nl_tree_attributes *a) {
     char path[NL_TREE_PATH_SIZE];
     struct stat st;
     nl_tree_target_path(&s->target, s->name, path);
@@ -254,13 +265,18 @@ static bool reuse_dir(struct nl_tree_sink *s, mode_t mode, const struct nl_tree_
         return false;
     }
     bool is_new = s->target.created && strcmp(path, ".") == 0;
+    if (!is_new) {
+        a->uid = (uid_t)-1;
+        a->gid = (gid_t)-1;
+    }
     if (is_new && !s->options.dry_run) {
         restrict_root_mode(s, mode);
+        preserve_owner(s, at, a);
     } else if (!s->options.dry_run) {
         nl_tree_part_sweep(at->dir->fd, at->name);
     }
     bool differs = s->options.preserve && fstatat(at->dir->fd, at->name, &st, 0) == 0 &&
-                   (!nl_tree_has_owner(&st, a) || (st.st_mode & 07777) != a->mode);
+                   (st.st_mode & 07777) != a->mode;
     count_folder(s, differs || is_new);
     return true;
 }
@@ -280,7 +296,7 @@ static int create_or_reuse_dir(struct nl_tree_sink *s, const struct nl_tree_entr
     }
     bool exists = fstatat(at.dir->fd, at.name, &st, AT_SYMLINK_NOFOLLOW) == 0
                       ? reuse_dir(s, e->mode, &at, &a)
-                      : create_dir(s, e, &at);
+                      : create_dir(s, e, &at, &a);
     nl_tree_dir_unref(at.dir);
     if (exists && !s->options.dry_run && s->target.origin.state != NL_TREE_UNMARKED &&
         takes_target_name(s, e)) {
@@ -315,11 +331,7 @@ static int start_request(struct nl_tree_sink *s) {
     return o->requested == NULL || s->request != NULL ? NL_OK : nl_sink_fail(s, "out of memory");
 }
 
-static int choose_target(struct nl_tree_sink *s, const struct nl_tree_entry *first) {
-    s->has_chosen_target = true;
-    if (s->target.origin.state == NL_TREE_UNMARKED) {
-        return NL_OK;
-    }
+static int choose_marked_target(struct nl_tree_sink *s, const struct nl_tree_entry *first) {
     // The progress file borrows the root, which may be replaced.
     int old_root = fcntl(s->target.root, F_DUPFD_CLOEXEC, 0);
     bool changed = nl_tree_target_choose(&s->target, first);
@@ -335,7 +347,35 @@ static int choose_target(struct nl_tree_sink *s, const struct nl_tree_entry *fir
     if (s->target.root < 0) {
         return nl_sink_fail(s, "%.500s: %s", s->options.target, nl_sink_describe(s, error));
     }
+    if (changed && s->options.key != NULL && !s->options.dry_run) {
+        nl_sink_find_interrupted(s);  // so that this copy can be resumed too
+    }
     return start_request(s);
+}
+
+static int choose_target(struct nl_tree_sink *s, const struct nl_tree_entry *first) {
+    s->has_chosen_target = true;
+    if (s->target.origin.state != NL_TREE_UNMARKED && choose_marked_target(s, first) != NL_OK) {
+        return NL_EIO;
+    }
+    bool never_nests = s->target.is_fetch ? s->options.never_nests
+                                          : nl_tree_origin_scope(first) == NL_TREE_NEVER_NESTS;
+    if (never_nests && nl_tree_target_would_nest(&s->target, first)) {
+        return nl_sink_fail(s,
+                            "%.200s exists, so the copy would create %.100s inside it; to update "
+                            "it, end the source with '/.'; to copy into it, end the target with "
+                            "'/' [nested-copy]",
+                            s->options.target, first->name);
+    }
+    return NL_OK;
+}
+
+// An entry does not show which requested path it belongs to, so every form must exclude it.
+static bool is_excluded(const struct nl_tree_sink *s, const struct nl_tree_entry *e) {
+    const struct nl_tree_excludes *excludes = s->options.excludes;
+    bool is_dir = e->type == NL_TREE_DIR;
+    return nl_tree_is_excluded(excludes, e->name, is_dir, s->has_slash_source) &&
+           (!s->has_plain_source || nl_tree_is_excluded(excludes, e->name, is_dir, false));
 }
 
 // Validates the name of an entry or a query. Both follow the same rules, so a sender can ask only
@@ -351,7 +391,7 @@ static int validate_entry_name(struct nl_tree_sink *s, const struct nl_tree_entr
         return NL_EIO;
     }
     const char *problem = s->request != NULL ? nl_tree_request_check(s->request, e) : NULL;
-    if (nl_tree_is_excluded(s->options.excludes, e->name, e->type == NL_TREE_DIR)) {
+    if (is_excluded(s, e)) {
         problem = "it is excluded";
     }
     if (problem == NULL && s->target.as != NULL && strchr(e->name, '/') == NULL &&
@@ -641,6 +681,11 @@ struct nl_tree_sink *nl_tree_sink_new(const struct nl_tree_sink_options *options
     s->file.fd = s->part.fd = s->target.root = -1;
     s->need = NL_TREE_MAGIC_LEN;
     nl_tree_policy_init(&s->policy, &s->options);
+    for (size_t i = 0; i < options->n_requested; i++) {
+        bool has_slash = nl_tree_path_ends_with_slash(options->requested[i]);
+        s->has_slash_source |= has_slash;
+        s->has_plain_source |= !has_slash;
+    }
     if ((options->out_fd < 0 && open_target(s) != NL_OK) || start_stream(s) != NL_OK) {
         snprintf(error, error_size, "%s", s->error);
         nl_tree_sink_free(s);
@@ -664,7 +709,7 @@ bool nl_tree_sink_has_files(const struct nl_tree_sink *s) {
     if (s->target.as != NULL) {
         return faccessat(s->target.root, s->target.as, F_OK, AT_EACCESS) == 0;
     }
-    bool found = s->options.requested == NULL;
+    bool found = s->options.requested == NULL || s->target.origin.state != NL_TREE_UNMARKED;
     for (size_t i = 0; !found && i < s->options.n_requested; i++) {
         found = may_exist_in_target(s, s->options.requested[i]);
     }
@@ -675,7 +720,7 @@ bool nl_tree_sink_has_files(const struct nl_tree_sink *s) {
 static int mark_finished(struct nl_tree_sink *s) {
     int rv = nl_sink_commit(s);
     if (rv == NL_OK && s->totals.notes == 0) {
-        s->origin.state = s->to_many ? NL_TREE_FINISHED : NL_TREE_UNMARKED;
+        s->origin.state = NL_TREE_FINISHED;
         nl_tree_origin_write(s->target.root, s->target.as, s->origin, s->options.copy_id);
     }
     return rv;

@@ -16,7 +16,7 @@ struct nl_tree_sink;
 struct nl_tree_sink_options {
     // The destination path (borrowed). If it is an existing directory, or ends with '/' and is
     // created, entries are written into it. Otherwise the single top-level entry gets this name.
-    // It also gets the name if an unfinished copy of it has created the directory (origin.h).
+    // It also gets the name if an earlier copy of it has created the directory (origin.h).
     const char *target;
     // The paths that were requested from the sender (borrowed). Nothing else is written (see
     // request.h). If NULL, the sender decides what is written.
@@ -34,8 +34,10 @@ struct nl_tree_sink_options {
     // If not NULL, 26 letters or digits that identify this copy (borrowed). If this process is
     // killed, the next sink with the same key resumes the copy.
     const char *key;
-    const char *copy_id;  // borrowed, or NULL; the same for every retry of a copy to many hosts
-    bool take_over;       // stop another process that holds this key
+    // Borrowed, or NULL. The same for every retry of an upload. In a download, it names the sender.
+    const char *copy_id;
+    bool never_nests;  // for a download; an upload has NL_TREE_NEVER_NESTS in its stream
+    bool take_over;    // stop another process that holds this key
     // Optional. Receives the cause of each error or warning, unless that is NL_TREE_CAUSE_OTHER.
     enum nl_tree_cause *cause;
     // Receives a warning when an entry was skipped or one of its attributes could not be set.

@@ -48,7 +48,7 @@ struct nl_tree_sink {
     bool has_chosen_target;
     // The mark of the directory that gets the target's own name, if there is one.
     struct nl_tree_origin origin;
-    bool to_many;  // that directory is also copied to other hosts
+    bool has_plain_source, has_slash_source;  // the forms of the requested paths
     struct nl_sink_file file;
     struct nl_tree_batch batch;
     struct nl_tree_folders folders;   // used only with options.preserve

@@ -729,7 +729,8 @@ static size_t put_path_entry(struct nl_tree_source *s, int dir, const char *path
         is_stdin || fstatat(dir, path, &st, dir == AT_FDCWD ? 0 : AT_SYMLINK_NOFOLLOW) == 0;
     int error = errno;
     s->work += WORK_OF_ENTRY;
-    if (!is_stdin && nl_tree_is_excluded(s->excludes, s->name, S_ISDIR(st.st_mode))) {
+    bool inside = nl_tree_path_ends_with_slash(s->paths[s->next_path - 1]);
+    if (!is_stdin && nl_tree_is_excluded(s->excludes, s->name, S_ISDIR(st.st_mode), inside)) {
         return 0;
     }
     if (!found) {

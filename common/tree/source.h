@@ -40,7 +40,7 @@ void nl_tree_source_compare(struct nl_tree_source *s, const char *(*await_answer
 // to hash the received part of the last file. Returns false if the files have changed, in which
 // case everything is sent.
 bool nl_tree_source_go_on(struct nl_tree_source *s, const struct nl_tree_place *place);
-// The default is NL_TREE_TO_ONE.
+// The default is NL_TREE_MAY_NEST.
 void nl_tree_source_set_scope(struct nl_tree_source *s, enum nl_tree_scope scope);
 // Announces the total size to the receiver. 0: unknown.
 void nl_tree_source_tell_size(struct nl_tree_source *s, uint64_t bytes);

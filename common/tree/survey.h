@@ -8,11 +8,8 @@
 // With this flag, the agent's `send` prints an outline, and `receive` prints a report.
 #define NL_TREE_FLAG_SURVEY "--survey"
 
-enum { NL_TREE_OUTLINE_MAX = 900 << 10 };
-
-// Writes an outline of the sources: a stream with their directories and, for "-", a file without
-// content. If it would exceed NL_TREE_OUTLINE_MAX, the deepest directories are left out. The caller
-// closes *ret.
+// Writes an outline of the sources: a stream with only the first of them that is a directory or
+// "-", without content. The caller closes *ret.
 void nl_tree_outline(const char *const *paths, size_t n, const struct nl_tree_excludes *excludes,
                      struct nl_buf *ret);
 
@@ -24,16 +21,12 @@ struct nl_tree_survey *nl_tree_survey_new(const struct nl_tree_sink_options *opt
 // change the report.
 bool nl_tree_survey_write(struct nl_tree_survey *s, const void *data, size_t len);
 // Frees the survey. Returns its report, which the caller frees, or NULL if memory runs out. The
-// report is a JSON object with these fields, of which the paths and names may be missing:
+// report is a JSON object with these fields, of which only the first is always present:
 //   creates_directory: whether the target is a directory that the copy creates
 //   replaced, replaced_bytes: the file that the first entry replaces, and its size
-//   new_owners: the number of existing directories that would get another owner
-//   directory, old_owner, new_owner: the first of those directories
-//   nested: a new directory for the first entry, inside a directory that has the same name or is
-//     marked
-//   marked: whether a copy of a directory with the first entry's name has created the target
-//   finished: whether a copy of the first entry to many hosts has created the target, and finished
-//   pending: whether the target is missing, or is an unfinished copy of the first entry
+//   nested: the directory that the first entry would nest into the target (see target.h)
+//   finished: whether the target is a finished copy of the first entry
+//   pending: whether the target is missing, or is a copy of the first entry
 char *nl_tree_survey_end(struct nl_tree_survey *s);
 
 #endif

@@ -100,13 +100,13 @@ static bool open_as_directory(struct nl_tree_target *t) {
 
 bool nl_tree_target_open(struct nl_tree_target *t, const struct nl_tree_sink_options *options) {
     bool is_fetch = options->requested != NULL;
-    size_t len = strlen(options->target);
-    bool slash = len > 0 && options->target[len - 1] == '/';
+    bool slash = nl_tree_path_ends_with_slash(options->target);
     t->path = options->target;
     t->open_folder = is_fetch ? nl_tree_open_confined : nl_tree_open_beneath;
     t->is_fetch = is_fetch;
     t->copy_id = options->copy_id;
-    if (!slash && !options->many && !nl_tree_path_is_contents(t->path)) {
+    t->may_take_name = !slash && !options->many && !nl_tree_path_is_contents(t->path);
+    if (t->may_take_name) {
         t->origin = nl_tree_origin_read(t->path);
     }
     // The sink reports where to resume before the stream begins, so assume a retry for now.
@@ -136,7 +136,7 @@ bool nl_tree_target_choose(struct nl_tree_target *t, const struct nl_tree_entry 
     }
     bool is_retry = nl_tree_origin_is(&t->origin, first) &&
                     (t->origin.state == NL_TREE_UNFINISHED ||
-                     nl_tree_origin_scope(first) == NL_TREE_TO_MANY_AGAIN ||
+                     (!t->is_fetch && nl_tree_origin_scope(first) == NL_TREE_NEVER_NESTS) ||
                      nl_tree_origin_has_id(&t->origin, t->copy_id));
     if (is_retry == (t->as != NULL)) {
         return false;
@@ -148,6 +148,20 @@ bool nl_tree_target_choose(struct nl_tree_target *t, const struct nl_tree_entry 
         open_as_directory(t);
     }
     return true;
+}
+
+bool nl_tree_target_would_nest(const struct nl_tree_target *t, const struct nl_tree_entry *first) {
+    char text[PATH_MAX];
+    if (!t->may_take_name || t->as != NULL || first->type != NL_TREE_DIR ||
+        strcmp(first->name, NL_TREE_CONTENTS) == 0) {
+        return false;
+    }
+    nl_tree_path_name(t->path, text, sizeof text);
+    if (strcmp(text, first->name) == 0) {
+        return true;
+    }
+    nl_text_format(text, sizeof text, "%s/.", t->path);  // follows a link such as "current"
+    return nl_tree_origin_read(text).state != NL_TREE_UNMARKED;
 }
 
 void nl_tree_target_close(struct nl_tree_target *t) {

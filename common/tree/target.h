@@ -35,6 +35,7 @@ struct nl_tree_target {
     nl_tree_opener open_folder;
     bool follows_links;  // top-level files are written through symbolic links
     bool is_fetch;
+    bool may_take_name;            // a single source becomes the target if that is missing
     const char *copy_id;           // borrowed
     struct nl_tree_origin origin;  // of the directory at `path`, if the copy may take its name
     // The directory of the previous entry, which is usually that of the next one.
@@ -48,6 +49,9 @@ bool nl_tree_target_open(struct nl_tree_target *t, const struct nl_tree_sink_opt
 // directory to copy into. Returns whether `root` and `as` have changed. Then `root` is -1 with
 // errno after a failure.
 bool nl_tree_target_choose(struct nl_tree_target *t, const struct nl_tree_entry *first);
+// Call it after nl_tree_target_choose. Returns whether the directory `first` would be copied into
+// a directory that it was probably meant to update: one that has its name, or that a copy created.
+bool nl_tree_target_would_nest(const struct nl_tree_target *t, const struct nl_tree_entry *first);
 void nl_tree_target_close(struct nl_tree_target *t);
 
 // The path of an entry relative to the root.

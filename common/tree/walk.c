@@ -18,7 +18,7 @@ static void close_item(struct nl_tree_item *item) {
 
 bool nl_tree_items_add(struct nl_tree_items *list, struct nl_tree_item item) {
     if (item.name != NULL && item.path != NULL && strcmp(item.path, "-") != 0 &&
-        nl_tree_is_excluded(list->excludes, item.name, item.is_dir)) {
+        nl_tree_is_excluded(list->excludes, item.name, item.is_dir, item.inside)) {
         close_item(&item);
         return true;
     }
@@ -45,11 +45,13 @@ bool nl_tree_items_add_source(struct nl_tree_items *list, const char *path, size
         return true;
     }
     nl_tree_path_name(path, name, sizeof name);
-    return nl_tree_items_add(list, (struct nl_tree_item){.name = strdup(name),
-                                                         .path = strdup(path),
-                                                         .source = source,
-                                                         .is_source = true,
-                                                         .is_dir = S_ISDIR(st.st_mode)});
+    return nl_tree_items_add(list,
+                             (struct nl_tree_item){.name = strdup(name),
+                                                   .path = strdup(path),
+                                                   .source = source,
+                                                   .is_source = true,
+                                                   .is_dir = S_ISDIR(st.st_mode),
+                                                   .inside = nl_tree_path_ends_with_slash(path)});
 }
 
 static char *join_path(const char *dir, const char *name) {
@@ -79,7 +81,8 @@ bool nl_tree_items_add_children(struct nl_tree_items *list, struct nl_tree_item 
                                    (struct nl_tree_item){.name = join_path(dir.name, entry->d_name),
                                                          .path = join_path(dir.path, entry->d_name),
                                                          .source = dir.source,
-                                                         .is_dir = is_directory(opened, entry)});
+                                                         .is_dir = is_directory(opened, entry),
+                                                         .inside = dir.inside});
         }
     }
     closedir(opened);
@@ -112,4 +115,15 @@ bool nl_tree_walk(const char *const *paths, size_t n, const struct nl_tree_exclu
     }
     nl_tree_items_close(&queue);
     return ok;
+}
+
+static bool stop_at_file(void *, const struct nl_tree_item *item) {
+    return item->is_dir;
+}
+
+bool nl_tree_excludes_everything(const char *const *paths, size_t n,
+                                 const struct nl_tree_excludes *excludes) {
+    return excludes != NULL && excludes->n > 0 &&
+           nl_tree_walk(paths, n, excludes, stop_at_file, NULL) &&
+           !nl_tree_walk(paths, n, NULL, stop_at_file, NULL);
 }

@@ -11,6 +11,7 @@ struct nl_tree_item {
     char *path;     // on this machine
     size_t source;  // the index of the source that it belongs to
     bool is_source, is_dir;
+    bool inside;  // see nl_tree_is_excluded
 };
 
 // Owns its items and their strings. Initialize with {0}.
@@ -32,5 +33,10 @@ void nl_tree_items_close(struct nl_tree_items *list);
 // whether every item was visited.
 bool nl_tree_walk(const char *const *paths, size_t n, const struct nl_tree_excludes *excludes,
                   bool (*visit)(void *user, const struct nl_tree_item *item), void *user);
+
+#define NL_TREE_ALL_EXCLUDED "--exclude leaves out every file of the source"
+// Returns whether the sources contain files or links, and the patterns leave out all of them.
+bool nl_tree_excludes_everything(const char *const *paths, size_t n,
+                                 const struct nl_tree_excludes *excludes);
 
 #endif

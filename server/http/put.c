@@ -47,7 +47,7 @@ enum {
 struct check {
     struct nl_copy_intent intent;
     const char *agent;
-    void (*on_done)(void *user);  // may close the check
+    void (*on_done)(void *user, const struct nl_rpc_status *status);  // may close the check
     void *user;
     bool strict;
     struct nl_mistakes found;
@@ -75,9 +75,8 @@ struct put {
     size_t n_said;
     struct nl_tree_scan scan;  // finds the names in a tree
     struct nl_tree_names names;
-    bool has_directory;
     size_t n_sources;
-    bool repeats_name;  // a top-level directory has the name of the target
+    bool is_directory;  // the last source is one
     struct check check;
 };
 
@@ -116,11 +115,10 @@ static int on_check_output(void *user, const uint8_t *data, size_t len, size_t *
 
 static void on_check_end(void *user, const struct nl_rpc_status *status) {
     struct check *c = user;
-    (void)status;
     json_t *report = json_loadb(c->report, c->len, 0, NULL);
     nl_json_survey_mistakes(report, c->agent, &c->intent, &c->found);
     json_decref(report);
-    c->on_done(c->user);
+    c->on_done(c->user, status);
 }
 
 // Returns NULL if memory runs out.
@@ -141,8 +139,7 @@ static Nodelink__V1__TaskSpec *make_survey_spec(const Nodelink__V1__TaskSpec *co
     return clone;
 }
 
-// Examines the target of the task `copy`. If the agent cannot answer, no mistake is found. Calls
-// on_done once, possibly before it returns.
+// Examines the target of the task `copy`. Calls on_done once, possibly before it returns.
 static void start_check(struct check *c, struct nl_server *server, struct nl_http_request *request,
                         const Nodelink__V1__TaskSpec *copy) {
     static const struct nl_copy_task_events events = {on_check_ready, on_check_output,
@@ -150,21 +147,22 @@ static void start_check(struct check *c, struct nl_server *server, struct nl_htt
     c->spec = make_survey_spec(copy);
     if (c->spec == NULL ||
         nl_copy_task_new(server, request, c->agent, NULL, &events, c, &c->task) != NL_OK) {
-        c->on_done(c->user);
+        on_check_end(c, &(struct nl_rpc_status){NL_RPC_RESOURCE_EXHAUSTED,
+                                                "failed: this node is out of memory"});
     }
 }
 
 // Returns whether the copy may start. If not, refuses the request.
 static bool passes_check(const struct check *c, struct nl_http_request *request) {
     char line[NL_MISTAKE_LINE_SIZE];
-    if (!c->strict || c->found.count == 0) {
+    const struct nl_mistake *refused = nl_mistakes_refused(&c->found, c->strict);
+    if (refused == NULL) {
         return true;
     }
-    nl_mistake_format(&c->found.items[0], line);
+    nl_mistake_format(refused, line);
     nl_http_refuse(request,
-                   "%s. Nothing was done, because strict mode is on. If this is intended, add the "
-                   "parameter no-warn=%s",
-                   line, nl_mistake_rule_name(c->found.items[0].rule));
+                   "%s. Nothing was done. If this is intended, add the parameter no-warn=%s", line,
+                   nl_mistake_rule_name(refused->rule));
     return false;
 }
 
@@ -332,9 +330,12 @@ static void submit_task(struct put *p, bool only_check) {
     free(cmd);
 }
 
-static void on_checked(void *user) {
+static void on_checked(void *user, const struct nl_rpc_status *status) {
     struct put *p = user;
-    if (passes_check(&p->check, p->request)) {
+    if (status->code != NL_RPC_OK) {
+        nl_http_fail_status(p->request, status);
+        put_free(p);
+    } else if (passes_check(&p->check, p->request)) {
         submit_task(p, false);
     } else {
         put_free(p);
@@ -345,14 +346,13 @@ static void submit_copy_task(struct put *p) {
     uint8_t sha256[NL_SHA256_LEN];
     nl_sha256_peek(p->hash, sha256);
     nl_hex_encode(sha256, sizeof sha256, p->sha256);
-    bool names_user = p->owner != NULL && p->owner[0] != ':';
-    // A client that announces an empty body means it. The output of a pipe has no length.
-    bool is_piped = nl_http_request_header(p->request, "Content-Length") == NULL;
+    bool may_take_name =
+        !nl_tree_path_ends_with_slash(p->path) && !nl_tree_path_is_contents(p->path);
+    // Content-Length: 0 proves no intent, because `curl --data-binary @-` sends it for a pipe.
     p->check.intent =
         (struct nl_copy_intent){.target = p->tree ? p->path : "",
-                                .preserves_owners = p->preserve && p->has_directory && !names_user,
-                                .may_nest = p->n_sources == 1 && p->repeats_name,
-                                .empty_input = !p->tree && p->size == 0 && is_piped};
+                                .may_nest = p->n_sources == 1 && p->is_directory && may_take_name,
+                                .empty_input = !p->tree && p->size == 0};
     p->check.agent = p->agent;
     p->check.on_done = on_checked;
     p->check.user = p;
@@ -363,11 +363,9 @@ static void submit_copy_task(struct put *p) {
 
 static void on_tree_entry(void *user, const struct nl_tree_entry *entry) {
     struct put *p = user;
-    p->has_directory = p->has_directory || entry->type == NL_TREE_DIR;
     if (strchr(entry->name, '/') == NULL) {
         p->n_sources++;
-        p->repeats_name =
-            entry->type == NL_TREE_DIR && nl_target_repeats_name(p->path, entry->name);
+        p->is_directory = entry->type == NL_TREE_DIR && strcmp(entry->name, NL_TREE_CONTENTS) != 0;
     }
     nl_tree_names_add(&p->names, entry->name, entry->type == NL_TREE_DIR);
 }

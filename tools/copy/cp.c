@@ -21,7 +21,7 @@ enum {
 static const struct nl_arg ARGS[] = {
     {"preserve", 'p', NL_ARG_BOOL, ARG(preserve), NULL, NULL,
      "Preserve the mode and times of the source. Also preserve its owner, if the Unix user that "
-     "writes the files may set that owner"},
+     "writes the files may set that owner. Existing directories keep their owner"},
     {"recursive", 'r', NL_ARG_BOOL, ARG(recursive), NULL, NULL,
      "Ignored; accepted for compatibility with scp"},
     {"mode", 0, NL_ARG_STRING, ARG(mode), "OCTAL", NULL, "Set the mode of the copied files"},
@@ -114,10 +114,7 @@ static int parse_sources_and_target(const struct nl_cli *cli, struct nl_copy *co
                                 *ret_agent, agent);
         }
         *ret_agent = path != NULL ? agent : *ret_agent;
-        if (path != NULL) {
-            nl_tree_path_trim(path);
-            items[i] = path;
-        }
+        items[i] = path != NULL ? path : items[i];
     }
     return NL_EXIT_OK;
 }
@@ -173,11 +170,22 @@ static int check_batches(const struct nl_cli *cli, const struct nl_copy_options 
     return nl_run_read_batches(cli, &(struct nl_run_plan){.options = &options}, &batches);
 }
 
+// Checks the copy, and then removes the final slashes of its remote sources, so that "file/" works.
+// With --exclude, these slashes stay, because they decide where the patterns are anchored.
+static int prepare_copy(struct nl_cli *cli, struct nl_copy *copy, const struct nl_selected *agents,
+                        bool many) {
+    int rc = nl_copy_check_mistakes(cli, copy, agents, many);
+    for (size_t i = 0; !copy->put && copy->excludes->n == 0 && i < copy->n_paths; i++) {
+        nl_tree_path_trim(copy->paths[i]);
+    }
+    return rc;
+}
+
 static int copy_many(struct nl_cli *cli, struct nl_copy *copy, enum side side,
                      const struct nl_wanted *who) {
     struct nl_selected chosen;
     int rc = nl_select_single(cli, who, &chosen);
-    rc = rc == NL_EXIT_OK ? nl_copy_check_mistakes(cli, copy, &chosen, side != ONE) : rc;
+    rc = rc == NL_EXIT_OK ? prepare_copy(cli, copy, &chosen, side != ONE) : rc;
     if (rc == NL_EXIT_OK) {
         rc = copy->options->dry_run ? nl_copy_dry_run(cli, copy, &chosen, side != ONE)
              : copy->put            ? nl_copy_to_many(cli, copy, &chosen)
@@ -219,7 +227,7 @@ static int start_copy(struct nl_cli *cli, const struct nl_operands *operands,
     }
     if (side == ONE && !o->dry_run) {
         char *id = (char *)(uintptr_t)agent;
-        rc = nl_copy_check_mistakes(cli, &copy, &(struct nl_selected){.ids = &id, .n = 1}, false);
+        rc = prepare_copy(cli, &copy, &(struct nl_selected){.ids = &id, .n = 1}, false);
         return rc == NL_EXIT_OK ? nl_copy_one(cli, &copy, agent) : rc;
     }
     return copy_many(cli, &copy, side,
@@ -268,6 +276,11 @@ const struct nl_command NL_CMD_CP = {
         "/.., its contents are copied into TARGET, never into the parent of TARGET. If TARGET is a "
         "device or named pipe (FIFO) on a host, the copy fails. The reference page 'File copies' "
         "lists all differences from scp.\n"
+        "\n"
+        "If a copy of a directory has created TARGET, the same command later updates TARGET. The "
+        "copy is refused if another copy has created TARGET, or if TARGET is another existing "
+        "directory with the name of the source. Write DIR/. to update it, or TARGET/ to copy into "
+        "it.\n"
         "\n"
         "Only files whose content differs are sent and replaced. A replaced file keeps its owner, "
         "group, mode, ACL and extended attributes, except for what you set with -p, --mode or "

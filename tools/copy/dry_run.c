@@ -157,12 +157,11 @@ static int report_dry_run(const struct nl_cli *cli, const struct nl_selected *ag
         nl_selected_print(cli, agents);
     }
     json_decref(ids);
-    // Released versions exit with 0 here, and scripts use a dry run to list offline agents too.
-    if (!failed && !checked && json_array_size(list) > 0 && nl_output_is_text(cli)) {
-        fputs("nodelink: note: the dry run could not check any host; see nodelink agent list\n",
-              stderr);
+    bool none_checked = !failed && !checked && !is_child_process();
+    if (none_checked && nl_output_is_text(cli)) {
+        fputs("nodelink: the dry run could not check any host; see nodelink agent list\n", stderr);
     }
-    return failed ? NL_EXIT_FAILED : NL_EXIT_OK;
+    return failed || none_checked ? NL_EXIT_FAILED : NL_EXIT_OK;
 }
 
 int nl_copy_dry_run(struct nl_cli *cli, const struct nl_copy *copy,

@@ -254,6 +254,9 @@ static int spawn_child(struct job *job, uv_loop_t *loop, char **env) {
     size_t n = sizeof first / sizeof first[0];
     memcpy(args, first, sizeof first);
     n += add_global_flags(m->cli, args + n);
+    if (copy->may_be_empty) {
+        args[n++] = (char *)(uintptr_t) "--no-warn=no-effect";
+    }
     memcpy(args + n, m->flags, m->n_flags * sizeof *args);
     n += m->n_flags;
     for (size_t i = 0; i < copy->n_paths; i++) {

@@ -1,6 +1,7 @@
 // Checks a copy for likely mistakes before it starts. Only the receiving machine knows what exists
 // in the target, so agents are asked, but only if the command leaves room for a mistake.
 #include <errno.h>
+#include <fnmatch.h>
 #include <limits.h>
 #include <signal.h>
 #include <stdio.h>
@@ -16,6 +17,7 @@
 #include "common/tree/path.h"
 #include "common/tree/survey.h"
 #include "common/tree/target.h"
+#include "common/tree/walk.h"
 #include "tools/copy/copy.h"
 #include "tools/copy/probe.h"
 #include "tools/copy/task.h"
@@ -31,9 +33,9 @@ struct check {
     bool many;
     struct nl_copy_intent intent;
     struct nl_mistakes found;
-    size_t settled;   // agents on which no copy is missing or unfinished
-    size_t finished;  // agents on which an earlier copy to many agents has finished
-    // An agent that would create the target, and one that would copy into it, or NULL.
+    size_t answers;  // the agents that have sent a report
+    // An agent on which the source would become the target, and one on which it would be copied
+    // into the target, or NULL.
     const char *creator, *reuser;
 };
 
@@ -42,15 +44,7 @@ static bool is_directory(const char *path) {
     return stat(path, &st) == 0 && S_ISDIR(st.st_mode);
 }
 
-static bool ends_with_slash(const char *path) {
-    return *path != '\0' && path[strlen(path) - 1] == '/';
-}
-
-static bool takes_owners_from_source(const struct nl_copy_options *o) {
-    return o->preserve && (o->owner == NULL || o->owner[0] == ':');
-}
-
-// An agent that cannot answer is not checked. The copy itself reports the cause, if it matters.
+// The copy itself reports why an agent cannot answer, if that matters.
 static int ask_agents(struct nl_cli *cli, struct check *c, const char *upload,
                       bool (*on_result)(void *user, const struct nl_copy_probe_result *result)) {
     const struct nl_copy_probe probe = {.copy = c->copy,
@@ -84,81 +78,100 @@ static bool repeats_source_name(const struct nl_copy *copy) {
     return copy->n_paths == 1 && nl_target_repeats_name(copy->target, name);
 }
 
-// Returns whether the names of a source may start with the first `len` bytes of `first`.
-static bool may_start_with(const struct nl_copy *copy, const char *first, size_t len) {
-    char name[NL_TREE_COMPONENT_SIZE];
+// ---- flags -----------------------------------------------------------------
+
+// Returns whether the patterns see only the names inside this source, as in rsync.
+static bool is_matched_inside(const char *source) {
+    return *source == '\0' || strcmp(source, "~") == 0 || nl_tree_path_is_contents(source) ||
+           nl_tree_path_ends_with_slash(source);
+}
+
+// Returns whether the first component of an anchored pattern may match a name of the copy.
+static bool may_match_top_level(const struct nl_copy *copy, const char *pattern) {
+    char name[NL_TREE_COMPONENT_SIZE], first[NL_TREE_PATTERN_MAX + 1];
+    snprintf(first, sizeof first, "%.*s", (int)strcspn(pattern + 1, "/"), pattern + 1);
     for (size_t i = 0; i < copy->n_paths; i++) {
         nl_tree_path_name(copy->paths[i], name, sizeof name);
-        if (*copy->paths[i] == '\0' || nl_tree_path_needs_expansion(name) ||
-            nl_tree_path_is_pattern(name) ||
-            (strlen(name) == len && strncmp(name, first, len) == 0)) {
+        bool is_unknown = !copy->put && (name[0] == '~' || nl_tree_path_is_pattern(name));
+        if (is_unknown || is_matched_inside(copy->paths[i]) || strcmp(first, name) == 0 ||
+            fnmatch(first, name, 0) == 0) {
             return true;
         }
     }
-    return false;
+    return strstr(first, "**") != NULL;
 }
 
-// Finds a pattern that is anchored at the file system's root, or inside a source such as "site/".
-static void check_anchored_patterns(struct check *c) {
-    const struct nl_arg_list *patterns = &c->copy->options->excludes;
-    char text[NL_MISTAKE_TEXT_SIZE];
-    for (size_t i = 0; i < patterns->count; i++) {
-        const char *first = patterns->items[i] + 1;
-        size_t len = strcspn(first, "/");
-        if (patterns->items[i][0] != '/' || strcspn(first, "*?[\\") < len ||
-            may_start_with(c->copy, first, len)) {
-            continue;
-        }
-        snprintf(text, sizeof text,
-                 "--exclude '/%.200s' excludes nothing, because it does not start with the name "
-                 "of a source",
-                 first);
-        nl_mistakes_add(&c->found, NL_RULE_NO_EFFECT, NL_MISTAKE_HARMFUL, "exclude", text,
-                        "for the source DIR/site, write '/site/PATH'");
-    }
-}
-
-// Returns whether the pattern starts with the path of the source, where no name of the copy does.
-static bool names_source_by_path(const struct nl_copy *copy, const char *source,
-                                 const char *pattern) {
-    char typed[PATH_MAX], other[2 * PATH_MAX];
-    bool is_contents = nl_tree_path_is_contents(source);
+// Returns whether the pattern starts with a part of the source's path that patterns do not see.
+static bool starts_with_source(const struct nl_copy *copy, const char *source,
+                               const char *pattern) {
+    char typed[PATH_MAX], other[PATH_MAX];
     snprintf(typed, sizeof typed, "%s", source);
     nl_tree_path_trim(typed);
     size_t len = strlen(typed);
     if (len > 2 && strcmp(typed + len - 2, "/.") == 0) {
         typed[len - 2] = '\0';
     }
-    if (!copy->put) {
-        return is_contents && typed[0] == '/' && nl_text_is_below(pattern, typed);
+    nl_tree_path_name(typed, other, sizeof other);
+    if (nl_text_is_below(pattern + (*pattern == '/'), other)) {
+        // A remote DIR/. may well contain another DIR, and the client cannot look.
+        return copy->put ? is_matched_inside(source) : nl_tree_path_ends_with_slash(source);
     }
-    if (is_contents && realpath(typed, other) != NULL && nl_text_is_below(pattern, other)) {
-        return true;
+    if (*typed != '\0' && nl_text_is_below(pattern, typed)) {
+        return copy->put || *typed == '/';
     }
-    // In a tree such as app/app, the pattern can match.
-    snprintf(other, sizeof other, "%s/%s", typed, typed);
-    return (is_contents || (typed[0] != '/' && strchr(typed, '/') != NULL)) &&
-           nl_text_is_below(pattern, typed) && !is_directory(other);
+    return copy->put && realpath(typed, other) != NULL && nl_text_is_below(pattern, other);
 }
 
-static void check_patterns_with_paths(struct check *c) {
-    const struct nl_arg_list *patterns = &c->copy->options->excludes;
+static bool is_included(void *excludes, const struct nl_tree_item *item) {
+    return !nl_tree_is_excluded(excludes, item->name, item->is_dir, item->inside);
+}
+
+// In a tree such as app/app, even a pattern that starts with the source's name can match.
+static bool matches_local_file(const struct nl_copy *copy, const char *pattern) {
+    struct nl_tree_excludes one = {0};
+    bool matches =
+        copy->put && nl_tree_excludes_add(&one, pattern) == NULL &&
+        !nl_tree_walk((const char *const *)copy->paths, copy->n_paths, NULL, is_included, &one);
+    nl_tree_excludes_close(&one);
+    return matches;
+}
+
+static void check_pattern(struct check *c, const char *pattern) {
+    const struct nl_copy *copy = c->copy;
     char text[NL_MISTAKE_TEXT_SIZE];
-    for (size_t i = 0; i < patterns->count; i++) {
-        size_t k = 0;
-        while (k < c->copy->n_paths &&
-               !names_source_by_path(c->copy, c->copy->paths[k], patterns->items[i])) {
-            k++;
-        }
-        if (k == c->copy->n_paths) {
-            continue;
-        }
-        snprintf(text, sizeof text,
-                 "--exclude '%.200s' starts with the path of the source, but patterns match only "
-                 "the names inside the copy",
-                 patterns->items[i]);
-        nl_mistakes_add(&c->found, NL_RULE_NO_EFFECT, NL_MISTAKE_HARMFUL, "exclude", text,
-                        "remove the path of the source from the pattern");
+    const char *cause = NULL, *fix = NULL;
+    bool has_path = false;
+    for (size_t i = 0; !has_path && i < copy->n_paths; i++) {
+        has_path = starts_with_source(copy, copy->paths[i], pattern);
+    }
+    if (copy->put && copy->n_paths == 1 && nl_copy_is_stdio(copy->paths[0])) {
+        cause = "does not apply to standard input";
+        fix = "leave out the files in the command that produces the input";
+    } else if (has_path && !matches_local_file(copy, pattern)) {
+        cause =
+            "starts with the path of the source, which is not part of the names that it matches";
+        fix = "remove the path of the source from the pattern";
+    } else if (*pattern == '/' && !may_match_top_level(copy, pattern)) {
+        cause = "excludes nothing, because it does not start with the name of a source";
+        fix = "for the source DIR/site, write '/site/PATH', or end the source with '/'";
+    } else {
+        return;
+    }
+    snprintf(text, sizeof text, "--exclude '%.200s' %s", pattern, cause);
+    nl_mistakes_add(&c->found, NL_RULE_NO_EFFECT, NL_MISTAKE_HARMFUL, "exclude", text, fix);
+}
+
+static void check_flags(struct check *c) {
+    const struct nl_copy_options *o = c->copy->options;
+    for (size_t i = 0; i < o->excludes.count; i++) {
+        check_pattern(c, o->excludes.items[i]);
+    }
+    bool sets_access = o->mode != NULL || o->owner != NULL;
+    if (!c->copy->put && nl_copy_is_stdio(c->copy->target) && (sets_access || o->preserve)) {
+        nl_mistakes_add(&c->found, NL_RULE_NO_EFFECT,
+                        sets_access ? NL_MISTAKE_HARMFUL : NL_MISTAKE_MINOR, "flags",
+                        "--mode, --owner and -p do not apply to standard output",
+                        "remove the flag, or name a file as the target");
     }
 }
 
@@ -166,17 +179,13 @@ static void check_patterns_with_paths(struct check *c) {
 
 static bool on_report(void *user, const struct nl_copy_probe_result *result) {
     struct check *c = user;
+    c->answers += result->output != NULL;
     bool pending =
         result->output == NULL || json_is_true(json_object_get(result->output, "pending"));
-    c->settled += !pending;
-    bool finished = json_is_true(json_object_get(result->output, "finished"));
-    c->finished += finished;
-    if (json_is_true(json_object_get(result->output, "marked"))) {
-        c->intent.may_nest = c->copy->n_paths == 1;
-    }
-    if (json_is_true(json_object_get(result->output, "creates_directory"))) {
+    if (json_is_true(json_object_get(result->output, "creates_directory")) ||
+        json_is_true(json_object_get(result->output, "finished"))) {
         c->creator = c->agents->ids[result->index];
-    } else if (!pending && !finished) {
+    } else if (!pending) {
         c->reuser = c->agents->ids[result->index];
     }
     nl_json_survey_mistakes(result->output, c->agents->ids[result->index], &c->intent, &c->found);
@@ -189,12 +198,21 @@ static void check_equal_targets(struct check *c) {
         return;
     }
     snprintf(text, sizeof text,
-             "the target directory exists on %.64s but not on %.64s, so the files would be one "
-             "level deeper on %.64s",
-             c->reuser, c->creator, c->reuser);
+             "the source would become the target on %.64s, but would be copied into the existing "
+             "target on %.64s",
+             c->creator, c->reuser);
     nl_mistakes_add(&c->found, NL_RULE_NESTED_COPY, NL_MISTAKE_HARMFUL, "path", text,
                     "end the source with '/.' to copy its contents, or the target with '/' to copy "
                     "into it");
+}
+
+// A host checks for a nested copy again when it receives the files, but not for these mistakes.
+static void check_silent_agents(struct check *c) {
+    const struct nl_copy_effects effects = {
+        .host = c->agents->n == 1 ? c->agents->ids[0] : "a host",
+        .unknown = c->answers < c->agents->n,
+        .creates_directory = c->answers == 0};
+    nl_mistakes_of_copy(&c->intent, &effects, &c->found);
 }
 
 static int check_upload(struct nl_cli *cli, struct check *c) {
@@ -207,17 +225,16 @@ static int check_upload(struct nl_cli *cli, struct check *c) {
     }
     nl_tree_items_close(&clashes.overridden);
     bool has_directory = nl_copy_any_source(copy, is_directory);
-    c->intent.preserves_owners = has_directory && takes_owners_from_source(copy->options);
-    if (!has_directory && !ends_with_slash(copy->target)) {
+    if (!has_directory && !nl_tree_path_ends_with_slash(copy->target)) {
         c->intent.target = "";  // the copy creates no directory
     }
     if (copy->n_paths == 1 && strcmp(copy->paths[0], "-") == 0) {
         bool silenced = (c->found.silenced & NL_RULE_BIT(NL_RULE_EMPTY_INPUT)) != 0;
         c->intent.empty_input = !silenced && nl_input_is_empty(-1);
     }
-    c->intent.may_nest = has_directory && repeats_source_name(copy);
-    bool may_repeat = c->many && nl_copy_may_name_directory(copy);
-    if (!may_repeat && !nl_copy_may_be_mistaken(&c->intent, &c->found)) {
+    // One host refuses to nest into another copy by itself, which saves the time for a survey.
+    c->intent.may_nest = nl_copy_may_name_directory(copy) && (c->many || repeats_source_name(copy));
+    if (!nl_copy_may_be_mistaken(&c->intent, &c->found)) {
         return NL_EXIT_OK;
     }
     struct nl_buf outline = {0};
@@ -225,11 +242,13 @@ static int check_upload(struct nl_cli *cli, struct check *c) {
     int rc = nl_copy_check(cli, copy);
     if (rc == NL_EXIT_OK) {
         nl_tree_outline((const char *const *)copy->paths, copy->n_paths, copy->excludes, &outline);
-        rc = nl_upload_bytes(cli, "upload the list of directories to check the target",
-                             outline.data, outline.len, copy->options->patience_ms, &upload);
+        rc = nl_upload_bytes(cli, "upload the name of the source to check the target", outline.data,
+                             outline.len, copy->options->patience_ms, &upload);
     }
     if (rc == NL_EXIT_OK) {
         rc = ask_agents(cli, c, nl_uploaded_id(upload), on_report);
+        check_silent_agents(c);
+        check_equal_targets(c);
     }
     nl_uploaded_free(upload);
     nl_buf_close(&outline);
@@ -244,26 +263,9 @@ static const char *get_local_target(const struct check *c, size_t agent,
     if (!c->many) {
         return target;
     }
-    snprintf(out, NL_TREE_PATH_SIZE, "%s%s%s/", target, ends_with_slash(target) ? "" : "/",
-             c->agents->ids[agent]);
+    snprintf(out, NL_TREE_PATH_SIZE, "%s%s%s/", target,
+             nl_tree_path_ends_with_slash(target) ? "" : "/", c->agents->ids[agent]);
     return out;
-}
-
-// Returns whether a source may have the name of a directory that exists in the target.
-static bool may_reuse_directory(const struct nl_copy *copy, const char *target) {
-    char name[NL_TREE_COMPONENT_SIZE], path[NL_TREE_PATH_SIZE + NL_TREE_COMPONENT_SIZE];
-    if (strcmp(target, "-") == 0 || !is_directory(target)) {
-        return false;
-    }
-    for (size_t i = 0; i < copy->n_paths; i++) {
-        nl_tree_path_name(copy->paths[i], name, sizeof name);
-        snprintf(path, sizeof path, "%s/%s", target, name);
-        if (nl_tree_path_is_pattern(name) || nl_tree_path_needs_expansion(name) ||
-            *copy->paths[i] == '\0' || is_directory(path)) {
-            return true;
-        }
-    }
-    return false;
 }
 
 // Returns whether two sources may be directories that merge, which only the agent can find out.
@@ -293,9 +295,7 @@ static bool on_outline(void *user, const struct nl_copy_probe_result *result) {
         .requested = (const char *const *)c->copy->paths,
         .n_requested = c->copy->n_paths,
         .many = c->copy->n_paths > 1,
-        .preserve = c->copy->options->preserve,
-        .uid = c->copy->uid,
-        .gid = c->copy->gid};
+        .copy_id = c->agents->ids[result->index]};
     if (strncmp(result->errors, NL_TREE_OVERRIDE_PREFIX, strlen(NL_TREE_OVERRIDE_PREFIX)) == 0) {
         add_override(c, result->errors + strlen(NL_TREE_OVERRIDE_PREFIX));
     }
@@ -314,9 +314,8 @@ static bool on_outline(void *user, const struct nl_copy_probe_result *result) {
 
 static int check_download(struct nl_cli *cli, struct check *c) {
     const struct nl_copy *copy = c->copy;
-    char buffer[NL_TREE_PATH_SIZE];
     bool is_new = access(copy->target, F_OK) != 0 && errno == ENOENT;
-    if (is_new && (c->many || ends_with_slash(copy->target))) {
+    if (is_new && (c->many || nl_tree_path_ends_with_slash(copy->target))) {
         const struct nl_copy_effects effects = {.host = "", .creates_directory = true};
         nl_mistakes_of_copy(&c->intent, &effects, &c->found);
         c->intent.target = "";
@@ -325,11 +324,7 @@ static int check_download(struct nl_cli *cli, struct check *c) {
         c->intent.target = "";
     }
     c->intent.may_nest = !c->many && repeats_source_name(copy) &&
-                         (ends_with_slash(copy->target) || is_directory(copy->target));
-    bool changes_owners = takes_owners_from_source(copy->options) && geteuid() == 0;
-    for (size_t i = 0; changes_owners && !c->intent.preserves_owners && i < c->agents->n; i++) {
-        c->intent.preserves_owners = may_reuse_directory(copy, get_local_target(c, i, buffer));
-    }
+                         !nl_tree_path_ends_with_slash(copy->target) && is_directory(copy->target);
     bool silenced = (c->found.silenced & NL_RULE_BIT(NL_RULE_OVERRIDDEN_FILE)) != 0;
     if (!nl_copy_may_be_mistaken(&c->intent, &c->found) && (silenced || !may_merge(copy))) {
         return NL_EXIT_OK;
@@ -337,24 +332,34 @@ static int check_download(struct nl_cli *cli, struct check *c) {
     return ask_agents(cli, c, "", on_outline);
 }
 
+// The final slash of the target means "into", but this spelling is a habit from rsync.
+static void check_rsync_spelling(struct check *c) {
+    const struct nl_copy *copy = c->copy;
+    if (repeats_source_name(copy) && nl_tree_path_ends_with_slash(copy->paths[0]) &&
+        nl_tree_path_ends_with_slash(copy->target) && (copy->put || !c->many)) {
+        nl_mistakes_add(&c->found, NL_RULE_NESTED_COPY, NL_MISTAKE_MINOR, "path",
+                        "unlike rsync, cp copies the directory itself into a target with its name",
+                        "end the source with '/.' to copy its contents");
+    }
+}
+
 int nl_copy_check_mistakes(struct nl_cli *cli, struct nl_copy *copy,
                            const struct nl_selected *agents, bool many) {
+    struct check c = {.copy = copy,
+                      .agents = agents,
+                      .many = many,
+                      .intent = {.target = repeats_source_name(copy) ? "" : copy->target},
+                      .found = nl_warnings_begin(cli)};
+    copy->may_be_empty = (c.found.silenced & NL_RULE_BIT(NL_RULE_NO_EFFECT)) != 0;
     // A copy from many agents is checked once, before it starts a process for each agent.
     if (!copy->put && getenv(NL_COPY_TELL) != NULL) {
         return NL_EXIT_OK;
     }
-    struct check c = {.copy = copy,
-                      .agents = agents,
-                      .many = many,
-                      .intent = {.target = copy->target},
-                      .found = nl_warnings_begin(cli)};
-    check_anchored_patterns(&c);
-    check_patterns_with_paths(&c);
+    check_flags(&c);
+    check_rsync_spelling(&c);
     int rc = copy->put ? check_upload(cli, &c) : check_download(cli, &c);
-    copy->repeats = c.finished > 0 && c.settled < agents->n;
-    if (copy->repeats) {
-        nl_mistakes_remove(&c.found, NL_RULE_NESTED_COPY);
-    }
-    check_equal_targets(&c);
+    // A copy that starts despite this mistake was confirmed at the terminal.
+    copy->may_nest = (c.found.silenced & NL_RULE_BIT(NL_RULE_NESTED_COPY)) != 0 ||
+                     nl_mistakes_have(&c.found, NL_RULE_NESTED_COPY);
     return rc == NL_EXIT_OK ? nl_warnings_report(cli, &c.found, NL_WARN_OF_WORK) : rc;
 }

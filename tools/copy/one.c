@@ -75,6 +75,7 @@ struct transfer {
     bool has_request;    // for a get: the agent is asked to compare files or send only digests
     struct nl_buf said;  // for a put: the incomplete last line of the task's output
     bool greeted;
+    bool complained;  // the agent has written to standard error
     json_t *result;
     uint64_t size;      // for a put: the total size, if known
     uint64_t received;  // for a get: bytes received, including metadata
@@ -312,6 +313,7 @@ static void on_message(void *user) {
 
 static void write_stderr(void *user, const uint8_t *data, size_t len) {
     struct transfer *t = user;
+    t->complained |= len > 0;
     nl_copy_messages_add(&t->messages, data, len);
 }
 
@@ -353,7 +355,11 @@ static int open_source(struct transfer *t) {
     set_resume_key(t);
     int rv = nl_tree_source_new((const char *const *)copy->paths, copy->n_paths, copy->excludes,
                                 &t->source);
-    return rv == NL_OK ? NL_EXIT_OK : NL_EXIT_FAILED;
+    if (rv != NL_OK) {
+        return NL_EXIT_FAILED;
+    }
+    nl_tree_source_set_scope(t->source, copy->may_nest ? NL_TREE_MAY_NEST : NL_TREE_NEVER_NESTS);
+    return NL_EXIT_OK;
 }
 
 // Opens the target as a stream if it is "-", /dev/stdout, a device or a FIFO. Such a target
@@ -394,6 +400,9 @@ static int open_sink(struct transfer *t) {
         .out_fd = t->stream.fd,
         .dry_run = copy->options->dry_run,
         .key = t->key,
+        .copy_id = t->agent,
+        // The matches of a pattern belong inside an existing directory.
+        .never_nests = !copy->may_nest && !nl_tree_path_is_pattern(copy->paths[0]),
         .on_sender_note = on_sender_warning,
         .on_change = copy->options->dry_run ? on_change : NULL,
         .on_answer = on_answer,
@@ -520,6 +529,12 @@ static json_t *finish_and_get_result(struct transfer *t, int *rc) {
         nl_hex_encode(totals.sha256, sizeof totals.sha256, hex);
     }
     *rc = *rc == NL_EXIT_OK && totals.notes > 0 ? NL_EXIT_FAILED : *rc;
+    // An empty source is no failure. Only the agent can tell, and it reports NL_TREE_ALL_EXCLUDED.
+    if (*rc == NL_EXIT_OK && totals.files + totals.links == 0 && t->copy->excludes->n > 0 &&
+        (t->complained || totals.folders == 0) && !t->copy->may_be_empty) {
+        on_local_warning(NULL, "no file was copied; " NL_COPY_FIX_EXCLUDES);
+        *rc = NL_EXIT_FAILED;
+    }
     json_t *sums = totals.files > 1 ? json_incref(t->sums) : NULL;
     uint64_t changed = totals.files + totals.links - totals.unchanged;
     return json_pack("{s:I, s:I, s:I, s:I, s:I, s:s, s:I, s:I, s:I, s:o*, s:O*}", "files",

@@ -12,6 +12,7 @@
 #include "common/tree/clash.h"
 #include "common/tree/names.h"
 #include "common/tree/path.h"
+#include "common/tree/walk.h"
 
 enum { ARGV_MAX = 12 + NL_COPY_OWN_FLAGS_MAX + 2 * NL_TREE_EXCLUDES_MAX };
 
@@ -32,8 +33,7 @@ bool nl_copy_is_stdio(const char *path) {
 // that ends with a slash counts, because it will be created.
 static bool is_directory(const char *target) {
     struct stat st;
-    size_t len = strlen(target);
-    return (len > 0 && target[len - 1] == '/') ||
+    return nl_tree_path_ends_with_slash(target) ||
            (strcmp(target, "-") != 0 && stat(target, &st) == 0 && S_ISDIR(st.st_mode));
 }
 
@@ -152,6 +152,11 @@ int nl_copy_check(struct nl_cli *cli, const struct nl_copy *copy) {
             return nl_cli_error(cli, "NOT_FOUND", NULL, "%s: %s", copy->paths[i],
                                 errno == ENOENT ? "no such file or directory" : strerror(errno));
         }
+    }
+    if (!copy->may_be_empty && nl_tree_excludes_everything((const char *const *)copy->paths,
+                                                           copy->n_paths, copy->excludes)) {
+        return nl_cli_error(cli, "INVALID_ARGUMENT", NULL,
+                            NL_TREE_ALL_EXCLUDED "; " NL_COPY_FIX_EXCLUDES);
     }
     struct nl_tree_clashes clashes;
     nl_tree_find_clashes((const char *const *)copy->paths, copy->n_paths, copy->excludes, true,

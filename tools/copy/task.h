@@ -30,4 +30,6 @@ bool nl_copy_any_source(const struct nl_copy *copy, bool (*test)(const char *pat
 bool nl_copy_may_name_directory(const struct nl_copy *copy);
 bool nl_copy_is_stdio(const char *path);
 
+#define NL_COPY_FIX_EXCLUDES "correct the patterns of --exclude, or add --no-warn no-effect"
+
 #endif

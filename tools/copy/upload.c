@@ -48,7 +48,7 @@ static int restart_source(void *user) {
     if (rv == NL_OK) {
         bool compares = f->pass == NL_TREE_PASS_SIZES || f->any_match;
         nl_tree_source_set_scope(f->source,
-                                 f->copy->repeats ? NL_TREE_TO_MANY_AGAIN : NL_TREE_TO_MANY);
+                                 f->copy->may_nest ? NL_TREE_MAY_NEST : NL_TREE_NEVER_NESTS);
         nl_tree_source_tell_size(f->source, f->size);
         nl_tree_source_limit_wait(f->source, is_interrupted, NULL);
         nl_tree_source_set_pass(f->source, f->pass, compares ? &f->comparison : NULL);

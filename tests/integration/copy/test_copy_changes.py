@@ -156,7 +156,7 @@ def test_dry_run_reports_problems(cluster, site, tmp_path):
         assert "a2 | next: an administrator can add --allow-paused" in text, text
         for args in [(site, f"a2:{tmp_path}/out/"), (f"a2:{site}", tmp_path / "out")]:
             r = cluster.nl("cp", "--dry-run", *args)
-            assert r.returncode == 0 and "could not check any host" in r.stderr, r
+            assert r.returncode == 1 and "could not check any host" in r.stderr, r
             assert "paused" in r.stderr and "did not answer" not in r.stderr, r
     finally:
         assert cluster.nl("agent", "resume", "a2").returncode == 0

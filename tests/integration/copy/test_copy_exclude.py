@@ -64,7 +64,9 @@ def sent(source: str, pattern: str) -> list[str]:
         if data[0] in b"dflh":
             names.append(data[39:39 + int.from_bytes(data[37:39], "little")].decode())
         data = data[5 + int.from_bytes(data[1:5], "little"):]
-    return sorted(name.removeprefix("./") for name in names if name != ".")
+    if source.endswith(("/", "/.")):  # rsync lists only the contents
+        return sorted(name.split("/", 1)[1] for name in names[1:])
+    return sorted(names)
 
 
 def ok(cluster: Cluster, *args: Any) -> str:
@@ -80,7 +82,7 @@ def test_patterns_match_as_in_rsync(site: pathlib.Path) -> None:
                  + chance.choice(["", "", "/"]) for _ in range(40)]
 
     def compare(pattern: str) -> None:
-        for source in (str(site), f"{site}/."):
+        for source in (str(site), f"{site}/.", f"{site}/"):
             assert sent(source, pattern) == rsync(source, pattern), (pattern, source)
 
     with ThreadPoolExecutor(6) as pool:  # rsync sleeps for most of its time
@@ -140,8 +142,14 @@ def test_invalid_and_useless_patterns_are_reported(cluster: Cluster, site: pathl
         assert result.returncode == 2 and "--exclude" in result.stderr, pattern
     most = [f"--exclude={i:03}{'?' * 252}" for i in range(100)]
     assert "at most 100" in cluster.nl("cp", *most, "--exclude=a", *operands).stderr
-    for pattern in ("/.git", f"{site}/.git"):
-        assert "[no-effect]" in cluster.nl("cp", "--strict", "--exclude", pattern, *operands).stderr
+    for pattern, slash in (("/.git", ""), ("/*.log", ""), (f"{site}/.git", ""),
+                           (f"{site}/.git", "/"), ("/site/.git", "/"), ("site/.git", "/")):
+        for pair in ([f"a1:{site}{slash}", f"{out}/"], [f"{site}{slash}", f"a1:{out}/"]):
+            result = cluster.nl("cp", "--exclude", pattern, *pair)
+            assert result.returncode == 2 and "[no-effect]" in result.stderr, (pattern, pair)
+    for args in (["--exclude", ".env", "-", f"a1:{out}"], ["--mode", "600", f"a1:{site}/ab", "-"]):
+        result = cluster.nl("cp", *args, input="data")
+        assert result.returncode == 2 and "[no-effect]" in result.stderr, args
     assert not out.exists()
     ok(cluster, *most, *operands)
     assert listing(out) == rsync(str(site))
@@ -154,14 +162,36 @@ def test_a_pattern_with_the_path_of_its_source_is_reported(
     relative = str(site.relative_to(site.parent.parent))
     for source, directory in ((f"{site}/.", site), (f"{relative}/.", site),
                               (f"{relative}/.", relative), (relative, relative)):
-        result = cluster.nl("cp", "--strict", "--exclude", f"{directory}/.git", source, f"a1:{out}")
+        result = cluster.nl("cp", "--exclude", f"{directory}/.git", source, f"a1:{out}")
         assert result.returncode == 2 and "[no-effect]" in result.stderr, (source, directory)
-    result = cluster.nl("cp", "--strict", "--exclude", f"{site}/.git", f"a1:{site}/.", out)
+    result = cluster.nl("cp", "--exclude", f"{site}/.git", f"a1:{site}/.", out)
     assert result.returncode == 2 and "[no-effect]" in result.stderr
     assert not out.exists()
 
     monkeypatch.chdir(site.parent)
-    ok(cluster, "--strict", "--exclude", f"{site.name}/.git", f"{site.name}/", f"a1:{out}")
-    (site / site.name).mkdir(exist_ok=True)
-    ok(cluster, "--strict", "--exclude", f"{site.name}/tmp", "--exclude", "/missing",
-       f"{site.name}/.", f"a1:{out}")
+    ok(cluster, "--exclude", "site/.git", "--exclude", "/s*/ab", "site", f"a1:{out}")
+    # This pattern matches a/site/b.
+    ok(cluster, "--exclude", "site/b", "--exclude", "/missing", "--exclude", "site", "site/.",
+       f"a1:{out}")
+
+
+@pytest.mark.parametrize("source, target", [("", "a1:"), ("", "a1*:"), ("a1:", ""), ("a1*:", "")])
+def test_a_final_slash_anchors_patterns_inside_the_source(
+        cluster: Cluster, site: pathlib.Path, source: str, target: str) -> None:
+    out = site.parent / "out"
+    ok(cluster, "--exclude=/.*", "--exclude=/*.log", "--exclude=site", f"{source}{site}/",
+       f"{target}{out}/")
+    copied = out / "a1/site" if source == "a1*:" else out / "site"
+    assert listing(copied) == rsync(f"{site}/", "/.*", "/*.log", "site")
+
+
+@pytest.mark.parametrize("source, target", [("", "a1:"), ("", "a1*:"), ("a1:", ""), ("a1*:", "")])
+def test_a_copy_that_excludes_everything_fails(
+        cluster: Cluster, site: pathlib.Path, source: str, target: str) -> None:
+    out = f"{target}{site.parent}/out/"
+    for pattern, path in (("site", site), ("F?", site / "c")):
+        result = cluster.nl("cp", "--exclude", pattern, f"{source}{path}", out)
+        assert result.returncode == 1 and "leaves out every file" in result.stderr, result.stderr
+    ok(cluster, "--no-warn", "no-effect", "--exclude", "F?", f"{source}{site}/c", out)
+    (site / "c/d/e/F1").unlink()
+    ok(cluster, "--exclude", "F?", f"{source}{site}/c", out)

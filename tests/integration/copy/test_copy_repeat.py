@@ -59,8 +59,12 @@ def test_an_interrupted_copy_is_completed(
     assert "app/build" not in copy(cluster, "--strict", "--dry-run", *operands)
     copy(cluster, "--strict", *operands)
     assert files(app) == FILES
-    # After a success, the target is an ordinary directory, as in scp.
-    assert ("[nested-copy]" in copy(cluster, *operands)) == (target == "a1*:")
+    (build / "index").write_text("new")
+    assert "app/build" not in copy(cluster, "--strict", "--dry-run", *operands)
+    copy(cluster, "--strict", *operands)
+    assert files(app) == FILES and (app / "index").read_text() == "new"
+    assert sorted(os.listdir(build.parent)) == ["app", "build"]
+    copy(cluster, "--strict", operands[0], operands[1] + "/")
     assert files(app / "build") == FILES
 
 
@@ -71,13 +75,40 @@ def test_other_copies_go_into_an_unfinished_directory(
     shutil.copytree(build, other)
     os.mkfifo(build / "pipe")
     copy(cluster, f"{source}{build}", f"{target}{app}", code=1)
-    copy(cluster, f"{source}{other}", f"{target}{app}")
+    assert "[nested-copy]" in copy(cluster, f"{source}{other}", f"{target}{app}", code=1)
+    copy(cluster, f"{source}{other}", f"{target}{app}/")
     copy(cluster, f"{source}{other}/index", f"{target}{app}")
     (build / "pipe").unlink()
     copy(cluster, f"{source}{build}", f"{target}{app}")
     assert files(app) == ["index", "other/index", "other/sub/page", "sub/page"]
     assert sorted(os.listdir(build.parent)) == ["app", "build", "other"]
-    assert os.listxattr(app) == []
+    (build.parent / "current").symlink_to(app)
+    for nested in (app, build.parent / "current"):
+        assert "[nested-copy]" in copy(cluster, f"{source}{build}/sub", f"{target}{nested}", code=1)
+    copy(cluster, "--no-warn", "nested-copy", f"{source}{build}/sub", f"{target}{app}")
+
+
+def test_a_download_does_not_replace_that_of_another_host(
+        cluster: Cluster, build: pathlib.Path) -> None:
+    app = build.parent / "app"
+    copy(cluster, f"a1:{build}", app)
+    assert "[nested-copy]" in copy(cluster, f"a2:{build}", app, code=1)
+    assert cluster.json("cp", f"a1:{build}", app)["unchanged"] == len(FILES)
+    assert files(app) == FILES
+
+
+def test_a_host_that_the_survey_skipped_refuses_to_nest(
+        cluster: Cluster, build: pathlib.Path) -> None:
+    app = build.parent / "www/build"
+    app.mkdir(parents=True)
+    assert cluster.nl("agent", "pause", "a2").returncode == 0
+    try:
+        copy(cluster, build, f"a2*:{app}", code=1)
+    finally:
+        assert cluster.nl("agent", "resume", "a2").returncode == 0
+    retry = cluster.nl("run", "--retry-failed", cluster.json("run", "list")[0]["id"])
+    assert retry.returncode != 0 and "[nested-copy]" in retry.stderr + retry.stdout
+    assert os.listdir(app) == []
 
 
 def test_a_recreated_directory_is_an_ordinary_one(cluster: Cluster, build: pathlib.Path) -> None:
@@ -99,9 +130,7 @@ def test_a_retried_run_keeps_its_target(cluster: Cluster, build: pathlib.Path) -
 
 
 def test_a_retry_recognizes_a_success_that_was_not_recorded(build: pathlib.Path) -> None:
-    app, stream = build.parent / "app", bytearray(stream_of(build))
-    # Set the scope in the first entry's stamp to NL_TREE_TO_MANY.
-    stream[13 + int.from_bytes(stream[9:13], "little") - 8] = 1
+    app, stream = build.parent / "app", stream_of(build)
     for copy_id, nests in (("1a", False), ("1a", False), ("2b", True)):
         subprocess.run([BIN / "nodelink-agent", "receive", "--stream", copy_id, "--", app],
                        check=True, input=stream, capture_output=True, timeout=60)
@@ -130,8 +159,8 @@ def test_another_source_of_the_same_name_is_no_retry(
     copy(cluster, build, f"a1*:{app}", code=0 if finished else 1)
     assert cluster.nl("agent", "pause", "a2").returncode == 0
     try:
-        assert "[nested-copy]" in copy(cluster, "--strict", other, f"a1,a2:{app}", code=2)
-        cluster.nl("cp", other, f"a1,a2:{app}")
+        assert "[nested-copy]" in copy(cluster, other, f"a1,a2:{app}", code=2)
+        cluster.nl("cp", "--no-warn", "nested-copy", other, f"a1,a2:{app}")
     finally:
         assert cluster.nl("agent", "resume", "a2").returncode == 0
     assert (app / "build/index").read_text() == "other"
@@ -139,7 +168,7 @@ def test_another_source_of_the_same_name_is_no_retry(
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root to give a host its own directory")
-def test_a_target_that_only_some_hosts_have_gets_a_warning(build: pathlib.Path) -> None:
+def test_a_target_that_only_some_hosts_have_is_refused(build: pathlib.Path) -> None:
     srv = build.parent / "srv"
     srv.mkdir()
     with Cluster(nodes=1, agents=2) as cluster:
@@ -149,9 +178,12 @@ def test_a_target_that_only_some_hosts_have_gets_a_warning(build: pathlib.Path) 
                         srv, BIN / "nodelink", "local", "start", "a2", "--dir", cluster.dir],
                        env=cluster.env, check=True, timeout=60)
         assert cluster.nl("run", "a2", "--", "true").returncode == 0
-        copy(cluster, build, f"a1:{srv}/app")
-        refusal = copy(cluster, "--strict", build, f"a*:{srv}/app", code=2)
-        assert "exists on a1 but not on a2" in refusal
+        (srv / "app").mkdir()
+        refusal = copy(cluster, build, f"a*:{srv}/app", code=2)
+        assert "become the target on a2" in refusal and "existing target on a1" in refusal
+        copy(cluster, build, f"a1:{srv}/own")
+        copy(cluster, "--strict", build, f"a*:{srv}/own")
+        assert files(srv / "own") == FILES
         copy(cluster, "--strict", build, f"a*:{srv}")
         copy(cluster, "--strict", f"{build}/.", f"a*:{srv}/app")
         assert cluster.nl("run", "a*", "--", "test", "-f", srv / "app/index").returncode == 0
@@ -159,29 +191,35 @@ def test_a_target_that_only_some_hosts_have_gets_a_warning(build: pathlib.Path) 
 
 @pytest.mark.parametrize("source, target", [("", "a1:"), ("", "a1*:"), ("a1:", "")])
 @pytest.mark.parametrize("inner", [False, True])
-def test_a_nested_copy_gets_a_warning(
+def test_a_nested_copy_is_refused(
         cluster: Cluster, build: pathlib.Path, source: str, target: str, inner: bool) -> None:
     if inner:
         (build / "build").mkdir()
     www = build.parent / "www"
-    www.mkdir()
+    (www / "build").mkdir(parents=True)
     operands = [f"{source}{build}", f"{target}{www}/build"]
-    assert "[nested-copy]" in copy(cluster, "--strict", operands[0], operands[1] + "/", code=2)
-    copy(cluster, "--strict", *operands)
-    assert "www/build/build" in copy(cluster, "--strict", *operands, code=2)
+    rsync_habit = [operand + "/" for operand in operands]
+    assert "[nested-copy]" in copy(cluster, "--strict", *rsync_habit, code=2)
+    assert "www/build/build" in copy(cluster, *operands, code=2)
     copy(cluster, "--strict", operands[0] + "/.", operands[1])
     copy(cluster, "--strict", operands[0], f"{target}{www}")
     copy(cluster, "--strict", f"{source}{build}/index", f"{target}{www}/index/")
     assert files(www / "build") == FILES
     copy(cluster, "--strict", "--no-warn", "nested-copy", *operands)
     assert files(www / "build/build") == FILES
-    copy(cluster, "--strict", *operands)
+    copy(cluster, *operands, code=2)
+    copy(cluster, "--strict", operands[0], operands[1] + "/")
 
 
-def test_the_http_api_reports_a_nested_copy(cluster: Cluster, build: pathlib.Path) -> None:
-    route = f"/v1/agents/a1/files?path={build.parent}/www/build&format=tree&strict=true"
+def test_the_http_api_refuses_a_nested_copy(cluster: Cluster, build: pathlib.Path) -> None:
+    route = f"/v1/agents/a1/files?path={build.parent}/www/app&format=tree"
     (build.parent / "www").mkdir()
     api = Api(cluster, "n1")
     assert api.ask("PUT", route, stream_of(build)).status == 201
+    assert api.ask("PUT", route, stream_of(build)).status == 201
+    (build / "index").write_text("new")
     refusal = api.ask("PUT", route, stream_of(build))
     assert refusal.status == 400 and b"nested-copy" in refusal.body
+    assert files(build.parent / "www/app") == FILES
+    assert api.ask("PUT", route + "&no-warn=nested-copy", stream_of(build)).status == 201
+    assert files(build.parent / "www/app/build") == FILES

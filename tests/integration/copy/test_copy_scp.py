@@ -44,6 +44,8 @@ DIFFERENCES = (
     "Owner with `-p`",
     "Download onto a link",
     "File named like a pattern",
+    "Repeated copy of a directory",
+    "Directory into one with its name",
 )
 
 FILES = ["f", "link-to-file", "site/a.log", "link-to-dir/b.log", "site/sub/../a.log", "a b"]
@@ -187,6 +189,7 @@ def describe(path):
         attributes = {name: os.getxattr(path, name) for name in os.listxattr(path)}
     except OSError:
         attributes = {}
+    differs("Repeated copy of a directory", attributes.pop("user.nodelink.copy", None))
     found = {"mode": stat.filemode(st.st_mode), "owner": (st.st_uid, st.st_gid), **attributes}
     if stat.S_ISREG(st.st_mode):
         found["content"] = path.read_bytes()
@@ -333,6 +336,11 @@ def check(world, case):
     flags = ["-r", "-p"] if case.preserve else ["-r"]
     operands = case.operands(world, case.sources, case.target)
     ours = world.run(world.cluster.bin / "nodelink", "cp", *flags, *operands)
+    nests = case.sources in (["site"], ["site/"]) and case.target == "www/site"
+    if differs("Directory into one with its name", nests):
+        assert ours.returncode == 2 and snapshot(world) == before, ours.stderr
+        flags += ["--no-warn", "nested-copy"]
+        ours = world.run(world.cluster.bin / "nodelink", "cp", *flags, *operands)
     actual = snapshot(world)
     must_succeed = run_scp(world, case)
     expected = snapshot(world)

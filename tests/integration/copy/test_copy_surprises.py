@@ -41,6 +41,12 @@ def refused(cluster: Cluster, rule: str, *args: Any, **options: Any) -> str:
     return result.stderr
 
 
+def always_refused(cluster: Cluster, rule: str, *args: Any, **options: Any) -> str:
+    result = cluster.nl(*args, **options)
+    assert (result.returncode, rules(result.stderr)) == (2, [rule]), result.stderr
+    return result.stderr
+
+
 def write(root: pathlib.Path, *names: str) -> None:
     for name in names:
         (root / name).parent.mkdir(parents=True, exist_ok=True)
@@ -130,44 +136,47 @@ def test_an_unexpanded_target_is_reported_before_it_is_created(
     write(tmp_path, "site/f")
     site, f, host = tmp_path / "site", tmp_path / "site/f", tmp_path / "host"
     host.mkdir()
-    assert "'my site'" in refused(cluster, "literal-target", "cp", f, f"a1:{host}/my\\ site/")
+    text = always_refused(cluster, "literal-target", "cp", f, f"a1:{host}/my\\ site/")
+    assert "'my site'" in text
     for operands in ([f, f"a1,a2:{host}/app-*/"], [site, f"a1:{host}/$APP"],
                      ["--dry-run", f, f"a1:{host}/v[12]/"], [f"a1:{f}", f"{host}/app-?/"],
                      [f"a1,a2:{f}", f"{host}/$X"], [f"a1:{site}", f"{host}/{{a,b}}"]):
-        refused(cluster, "literal-target", "cp", *operands)
+        always_refused(cluster, "literal-target", "cp", *operands)
     assert list(host.iterdir()) == []
 
-    [warning] = cluster.json("cp", f, f"a1:{host}/app-*/")["warnings"]
-    assert warning["rule"] == "literal-target" and files(host) == ["app-*/f"]
+    ok(cluster, "cp", "--no-warn", "literal-target", f, f"a1:{host}/app-*/")
+    assert files(host) == ["app-*/f"]
     for operands in ([f, f"a1:{host}/app-*/"], [f, f"a1:{host}/file$"], [f"a1:{f}", f"{host}/$"],
                      ["--no-warn", "literal-target", f, f"a1:{host}/$new/"]):
         assert ok(cluster, "cp", "--strict", *operands).stderr == ""
 
 
-def test_preserve_reports_directories_that_change_owner(
+def test_preserve_keeps_the_owner_of_existing_directories(
         cluster: Cluster, tmp_path: pathlib.Path) -> None:
     write(tmp_path, "overlay/top", "overlay/etc/app/conf", "host/etc/app/old", "all/a2/etc/app/old")
     overlay, host = f"{tmp_path}/overlay/.", tmp_path / "host"
     if os.geteuid() != 0:  # only root can give a directory away
         assert ok(cluster, "cp", "--strict", "-p", overlay, f"a1:{host}").stderr == ""
         return
-    os.chown(tmp_path / "overlay/etc/app", STRANGER, STRANGER)
-    for operands in ([overlay, f"a1:{host}"], [overlay, f"a1,a2:{host}"], [f"a1:{overlay}", host],
-                     [f"a1,a2:{overlay}", tmp_path / "all"]):
-        text = refused(cluster, "directory-owner", "cp", "-p", *operands)
-        assert f"/etc/app of root to the unknown user {STRANGER};" in text
-    tree = api(cluster).get(route(overlay, format="tree")).body
-    put = route(host, format="tree", preserve="true")
-    reply = api(cluster).ask("PUT", put + "&strict=true", tree)
-    assert reply.status == 400 and b"[directory-owner]" in reply.body
-    assert files(host) == ["etc/app/old"] and files(tmp_path / "all") == ["a2/etc/app/old"]
-    assert (host / "etc/app").stat().st_uid == 0
+    (tmp_path / "overlay/etc/app/new").mkdir()
+    for path in ("overlay", "overlay/etc/app", "overlay/etc/app/conf", "overlay/etc/app/new"):
+        os.chown(tmp_path / path, STRANGER, STRANGER)
 
-    ok(cluster, "cp", "--strict", "-p", "--owner", "root", overlay, f"a1:{host}")
+    def check(root: pathlib.Path) -> None:
+        found = [(root / name).stat() for name in ("", "etc/app", "etc/app/conf", "etc/app/new")]
+        assert [(st.st_uid, st.st_gid) for st in found] == [(0, 0)] * 2 + [(STRANGER,) * 2] * 2
+        (root / "etc/app/new").rmdir()
+
+    for operands in ([overlay, f"a1:{host}"], [overlay, f"a1,a2:{host}"], [f"a1:{overlay}", host]):
+        ok(cluster, "cp", "--strict", "-p", *operands)
+        check(host)
+    ok(cluster, "cp", "--strict", "-p", f"a1,a2:{overlay}", tmp_path / "all")
+    check(tmp_path / "all/a2")
+    tree = api(cluster).get(route(overlay, format="tree")).body
+    assert api(cluster).ask("PUT", route(host, format="tree", preserve="true"), tree).status == 201
+    check(host)
     ok(cluster, "cp", "--strict", "-p", overlay, f"a1:{tmp_path}/new/")
-    [warning] = api(cluster).ask("PUT", put, tree).json()["warnings"]
-    assert warning["rule"] == "directory-owner" and (host / "etc/app").stat().st_uid == STRANGER
-    ok(cluster, "cp", "--strict", "-p", overlay, f"a1:{host}")
+    assert [(tmp_path / name).stat().st_uid for name in ("new", "new/etc/app")] == [STRANGER] * 2
 
 
 def test_ordinary_copies_need_one_task(cluster: Cluster, tmp_path: pathlib.Path) -> None:
@@ -195,19 +204,27 @@ def test_empty_input_is_reported_before_it_replaces_a_file(
     write(tmp_path, "dump")
     dump = tmp_path / "dump"
     for agents in ("a1", "a1,a2"):
-        assert "4 bytes" in refused(cluster, "empty-input", "cp", "-", f"{agents}:{dump}", input="")
+        text = always_refused(cluster, "empty-input", "cp", "-", f"{agents}:{dump}", input="")
+        assert "4 bytes" in text
         refused(cluster, "empty-input", "run", "-i", agents, "--", f"cat >{dump}", input="")
     client = api(cluster)
     connection: http.client.HTTPConnection = client.connect(20 * SLOW)
-    connection.request("PUT", route(dump, strict="true"), iter([]), client.headers())
+    connection.request("PUT", route(dump), iter([]), client.headers())
     response = connection.getresponse()
     assert response.status == 400 and b"[empty-input]" in response.read()
     connection.close()
+    assert b"[empty-input]" in client.ask("PUT", route(dump), b"").body
+    ok(cluster, "agent", "pause", "a2")
+    try:
+        text = always_refused(cluster, "empty-input", "cp", "-", f"a2*:{dump}", input="")
+    finally:
+        ok(cluster, "agent", "resume", "a2")
+    assert "could not be checked" in text
     assert dump.read_text() == "dump"
 
     ok(cluster, "run", "--strict", "-i", "a1", "--", "wc -c", input="")
     ok(cluster, "cp", "--strict", "-", f"a1:{tmp_path}/new", input="")
-    assert rules(ok(cluster, "cp", "-", f"a1:{dump}", input="").stderr) == ["empty-input"]
+    ok(cluster, "cp", "--no-warn", "empty-input", "-", f"a1:{dump}", input="")
     assert dump.read_text() == ""
     ok(cluster, "cp", "--strict", "-", f"a1:{dump}", input="")
 
@@ -215,7 +232,7 @@ def test_empty_input_is_reported_before_it_replaces_a_file(
 def test_http_checks_its_target(cluster: Cluster, tmp_path: pathlib.Path) -> None:
     write(tmp_path, "site/f")
     tree = api(cluster).get(route(tmp_path / "site", format="tree")).body
-    put = route(f"{tmp_path}/app-*/", format="tree", strict="true")
+    put = route(f"{tmp_path}/app-*/", format="tree")
     for query, text in (("", b"no-warn=literal-target"), ("&no-warn=x", b"unknown rule")):
         reply = api(cluster).ask("PUT", put + query, tree)
         assert reply.status == 400 and text in reply.body and not (tmp_path / "app-*").exists()
@@ -229,7 +246,7 @@ def test_http_checks_its_target(cluster: Cluster, tmp_path: pathlib.Path) -> Non
 def test_an_empty_secret_is_no_value(cluster: Cluster) -> None:
     add = ["schedule", "add", "backup", "a1", "--cron", DISTANT_CRON, "--secret", "db=-"]
     refused(cluster, "empty-secret", "run", "a1", "--secret", "db=-", "--", "true", input="\n")
-    assert rules(ok(cluster, *add, "--", "true", input="").stderr) == ["empty-secret"]
+    always_refused(cluster, "empty-secret", *add, "--", "true", input="")
     assert rules(ok(cluster, *add, "--", "true", input="value\n").stderr) == []
     rotate = ["secret", "rotate", "db", "-", "--schedule", "backup", "--yes"]
     before = cluster.json("schedule", "show", "backup")
