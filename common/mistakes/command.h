@@ -34,5 +34,7 @@ enum nl_input_use {
 };
 
 enum nl_input_use nl_command_input_use(const Nodelink__V1__TaskSpec *spec);
+// Returns whether the command may print something before it reaches the part that requires input.
+bool nl_command_prints_before_reading(const Nodelink__V1__TaskSpec *spec);
 
 #endif

@@ -349,3 +349,52 @@ enum nl_input_use nl_command_input_use(const Nodelink__V1__TaskSpec *spec) {
     }
     return use_of_text(form.text, 0);
 }
+
+// ---- output before the input -------------------------------------------------
+
+struct prelude {
+    size_t nesting;
+    bool reads, prints;  // whichever comes first
+};
+
+static void scan_prelude(const char *text, struct prelude *prelude);
+
+static void on_prelude_command(void *user, const struct nl_shell_command *command) {
+    static const char SILENT[] =
+        ": [ cd chgrp chmod chown cp exec export install ln mkdir mv rm set sleep test touch trap "
+        "true umask";
+    struct prelude *prelude = user;
+    if (prelude->reads || prelude->prints) {
+        return;
+    }
+    const Program program = nl_shell_program_of(command);
+    const struct nl_shell_word *text = nl_shell_inline_text(&program);
+    if (text != NULL && prelude->nesting < NL_COMMAND_NESTING_MAX) {
+        prelude->nesting++;
+        scan_prelude(text->value, prelude);
+        prelude->nesting--;
+    } else if (!command->has_input &&
+               use_of_command(command, prelude->nesting) >= NL_INPUT_LIKELY) {
+        prelude->reads = true;
+    } else {
+        prelude->prints = program.name[0] != '\0' && !nl_shell_name_in(program.name, SILENT);
+    }
+}
+
+static void scan_prelude(const char *text, struct prelude *prelude) {
+    static const struct nl_shell_visitor VISITOR = {.command = on_prelude_command};
+    nl_shell_scan(text, &VISITOR, prelude);
+}
+
+bool nl_command_prints_before_reading(const Nodelink__V1__TaskSpec *spec) {
+    const struct nl_command_form form = nl_command_form_of(spec);
+    struct prelude prelude = {0};
+    if (form.kind == NL_COMMAND_ARGV) {
+        struct nl_shell_command command;
+        nl_shell_command_of_argv(form.argv, form.n_argv, &command);
+        on_prelude_command(&prelude, &command);
+    } else if (form.text != NULL) {
+        scan_prelude(form.text, &prelude);
+    }
+    return prelude.prints;
+}

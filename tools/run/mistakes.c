@@ -1,5 +1,6 @@
 #include "tools/run/mistakes.h"
 
+#include <limits.h>
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
@@ -12,12 +13,13 @@
 #include "common/mistakes/command.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
+#include "common/shell/program.h"
 #include "tools/core/empty_input.h"
 #include "tools/run/batches.h"
 
 typedef Nodelink__V1__TaskSpec Spec;
 
-// The wait for a silent pipe is short, because its writer may be waiting for the command's output.
+// The wait for a silent pipe whose writer may be waiting for the command's output.
 enum { FIRST_INPUT_MS = 1000 };
 
 // ---- standard input ------------------------------------------------------------
@@ -51,6 +53,35 @@ static enum input examine_standard_input(void) {
         return INPUT_PRESENT;
     }
     return ended ? INPUT_NONE : INPUT_AWAITED;
+}
+
+// A loop, or a script in a CI job, passes its own input to every command. A shell whose descriptor
+// differs from ours has redirected it for this command alone.
+enum origin { ORIGIN_UNKNOWN, ORIGIN_INHERITED, ORIGIN_REDIRECTED };
+
+static enum origin find_origin(int fd) {
+    char path[64], program[PATH_MAX] = "";
+    struct stat own, of_parent;
+    snprintf(path, sizeof path, "/proc/%d/exe", (int)getppid());
+    const char *slash =
+        readlink(path, program, sizeof program - 1) > 0 ? strrchr(program, '/') : NULL;
+    snprintf(path, sizeof path, "/proc/%d/fd/%d", (int)getppid(), fd);
+    if (slash == NULL || !nl_shell_is_shell(slash + 1) || stat(path, &of_parent) != 0 ||
+        fstat(fd, &own) != 0) {
+        return ORIGIN_UNKNOWN;
+    }
+    bool same = own.st_dev == of_parent.st_dev && own.st_ino == of_parent.st_ino;
+    return same ? ORIGIN_INHERITED : ORIGIN_REDIRECTED;
+}
+
+static bool is_pipe(int fd) {
+    struct stat st;
+    return fstat(fd, &st) == 0 && (S_ISFIFO(st.st_mode) || S_ISSOCK(st.st_mode));
+}
+
+static bool is_meant_for_command(enum input input) {
+    enum origin origin = is_pipe(STDIN_FILENO) ? find_origin(STDIN_FILENO) : ORIGIN_UNKNOWN;
+    return origin == ORIGIN_UNKNOWN ? input == INPUT_PRESENT : origin == ORIGIN_REDIRECTED;
 }
 
 static bool is_standard_input(const char *path) {
@@ -89,13 +120,13 @@ static void check_input(const struct nl_cli *cli, const struct nl_run_plan *plan
     if (use != NL_INPUT_REQUIRED && use != NL_INPUT_LIKELY && !suspected) {
         return;
     }
-    enum nl_mistake_level level = suspected ? NL_MISTAKE_MINOR : NL_MISTAKE_HARMFUL;
-    const char *text = "standard input is redirected, but is not sent to the command";
-    if (use == NL_INPUT_REQUIRED) {
-        text =
-            "standard input is redirected, but is not sent to the command, which would read an "
-            "empty input";
-    }
+    bool refused =
+        use == NL_INPUT_REQUIRED || (use == NL_INPUT_LIKELY && is_meant_for_command(input));
+    enum nl_mistake_level level = refused ? NL_MISTAKE_HARMFUL : NL_MISTAKE_MINOR;
+    const char *text =
+        refused ? "standard input is redirected, but is not sent to the command, which would read "
+                  "an empty input"
+                : "standard input is redirected, but is not sent to the command";
     nl_mistakes_add(found, NL_RULE_IGNORED_INPUT, level, "input", text,
                     can_send ? "add -i to send the input, or -n to send none"
                              : "jobs and schedules get no input; copy the file with nodelink cp, "
@@ -108,10 +139,24 @@ static void add_empty_input(struct nl_mistakes *found) {
                     "check the command that produces the input, or use -n instead of -i");
 }
 
+// Returns whether the writer of the input may wait for the command's output before it writes.
+static bool may_be_dialog(const Spec *spec) {
+    bool is_last_in_pipeline = find_origin(STDIN_FILENO) == ORIGIN_REDIRECTED &&
+                               find_origin(STDOUT_FILENO) == ORIGIN_INHERITED;
+    return !is_last_in_pipeline && is_pipe(STDOUT_FILENO) && nl_command_prints_before_reading(spec);
+}
+
+// The command starts only after the first byte, because its shell empties a file before it reads.
+// Input for several hosts is checked again after its upload.
 static void check_empty_input(const struct nl_run_plan *plan, struct nl_mistakes *found) {
-    if (plan->options->interactive && !plan->options->tty &&
-        nl_command_input_use(&plan->spec) == NL_INPUT_REQUIRED &&
-        nl_input_is_empty(FIRST_INPUT_MS)) {
+    const struct nl_run_options *o = plan->options;
+    if (!o->interactive || o->tty || o->detach ||
+        (found->silenced & NL_RULE_BIT(NL_RULE_EMPTY_INPUT)) != 0 ||
+        nl_command_input_use(&plan->spec) != NL_INPUT_REQUIRED) {
+        return;
+    }
+    bool waits = plan->spec.input && !o->dry_run && !may_be_dialog(&plan->spec);
+    if (nl_input_is_empty(waits ? -1 : FIRST_INPUT_MS)) {
         add_empty_input(found);
     }
 }

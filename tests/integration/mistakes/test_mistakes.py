@@ -120,8 +120,8 @@ def test_a_read_loop_keeps_its_input(cluster: Cluster, tmp_path: pathlib.Path) -
         result = shell(cluster, script, tmp_path)
         assert (result.returncode, result.stdout, result.stderr) == (0, "a1\na2\n", "")
     result = shell(cluster, loop.format(f"-- 'cat >{tmp_path}/out'") + " <hosts", tmp_path)
-    assert (result.returncode, rules(result.stderr)) == (0, ["ignored-input"])
-    assert (tmp_path / "out").read_text() == ""
+    assert (result.returncode, rules(result.stderr)) == (2, ["ignored-input"])
+    assert not (tmp_path / "out").exists()
 
 
 def test_only_a_person_at_a_prompt_is_asked(cluster: Cluster, tmp_path: pathlib.Path) -> None:
