@@ -65,6 +65,7 @@ struct driver {
     CURLM *multi;
     struct dk_op *op;
     const char *socket;
+    int start_fd;  // -1: the start needs no confirmation, or has been confirmed
     struct transfer transfers[DK_N_SLOTS];
     struct output out[DK_N_STREAMS];
     struct dk_duplex duplex;  // of an exec that reads: in place of the stream's curl
@@ -336,6 +337,10 @@ static void do_action(struct driver *d, struct dk_action *a) {
 static void step(struct driver *d, const struct dk_event *e) {
     struct dk_action a;
     dk_op_step(d->op, nl_clock_mono_ms(), e);
+    if (d->start_fd >= 0 && dk_op_started(d->op) && write(d->start_fd, "", 1) == 1) {
+        close(d->start_fd);
+        d->start_fd = -1;
+    }
     while (dk_op_next(d->op, &a)) {
         do_action(d, &a);
         dk_action_close(&a);
@@ -534,11 +539,12 @@ static void run(struct driver *d) {
     }
 }
 
-int dk_drive(const Nodelink__V1__DockerJob *job, struct dk_op *op, int signal_fd) {
+int dk_drive(const Nodelink__V1__DockerJob *job, struct dk_op *op, int signal_fd, int start_fd) {
     struct driver d = {
         .op = op, .socket = job->socket, .signal_fd = signal_fd, .output_ms = job->output_ms};
     const uint64_t offsets[] = {job->stdout_offset, job->stderr_offset};
     const ProtobufCBinaryData *const last[] = {&job->stdout_last, &job->stderr_last};
+    d.start_fd = start_fd;
     d.reads = job->input;
     d.duplex.fd = -1;
     for (int i = 0; i < DK_N_STREAMS; i++) {

@@ -8,7 +8,8 @@
 #include "agent/docker/op.h"
 
 // Carries the operation out; returns when it is over and its output was written. 0; else nothing
-// could be done at all (memory), or nobody reads the output.
-int dk_drive(const Nodelink__V1__DockerJob *job, struct dk_op *op, int signal_fd);
+// could be done at all (memory), or nobody reads the output. Unless `start_fd` is -1, it receives a
+// byte when the container has started.
+int dk_drive(const Nodelink__V1__DockerJob *job, struct dk_op *op, int signal_fd, int start_fd);
 
 #endif

@@ -1,7 +1,8 @@
 // nodelink-docker: carries out one Docker operation for the agent's supervisor, which is its
 // parent. Standard input is a file with a DockerJob, in which a DockerReport is left; standard
 // output and error are the task's. Of a command that reads standard input is the task's, too, and
-// the file is descriptor 4. SIGTERM and SIGHUP cancel. Not for people to call.
+// the file is descriptor 4. Descriptor 3, if open, receives a byte when the container has started.
+// SIGTERM and SIGHUP cancel. Not for people to call.
 #include <fcntl.h>
 #include <nodelink/version.h>
 #include <signal.h>
@@ -18,7 +19,7 @@
 #include "common/base/err.h"
 #include "common/config/config.h"
 
-enum { JOB_FD = 4, JOB_BYTES_MAX = 4 << 20, EXIT_USAGE = 2 };
+enum { START_FD = 3, JOB_FD = 4, JOB_BYTES_MAX = 4 << 20, EXIT_USAGE = 2 };
 
 static Nodelink__V1__DockerJob *read_job(int fd) {
     struct stat st;
@@ -87,6 +88,7 @@ int main(int argc, char **argv) {
         return answer(argv[1]);
     }
     int job_fd = fcntl(JOB_FD, F_GETFD) >= 0 ? JOB_FD : STDIN_FILENO;
+    int start_fd = fcntl(START_FD, F_SETFD, FD_CLOEXEC) == 0 ? START_FD : -1;
     int signal_fd = open_signals();
     Nodelink__V1__DockerJob *job = read_job(job_fd);
     struct dk_op *op = NULL;
@@ -94,7 +96,7 @@ int main(int argc, char **argv) {
         fputs("nodelink-docker is started by nodelink-agent for one Docker operation\n", stderr);
         return EXIT_USAGE;
     }
-    int rv = dk_drive(job, op, signal_fd);
+    int rv = dk_drive(job, op, signal_fd, start_fd);
     if (rv == NL_OK) {
         rv = write_report(job_fd, dk_op_report(op));
     }

@@ -160,6 +160,10 @@ Nodelink__V1__DockerReport *dk_op_report(struct dk_op *op) {
     return &op->report;
 }
 
+bool dk_op_started(const struct dk_op *op) {
+    return op->started;
+}
+
 bool dk_op_cancelled(const struct dk_op *op) {
     return op->cancelled;
 }

@@ -103,6 +103,7 @@ bool dk_op_next(struct dk_op *op, struct dk_action *ret);
 void dk_action_close(struct dk_action *action);
 // Once DK_DO_FINISH came. Borrowed.
 Nodelink__V1__DockerReport *dk_op_report(struct dk_op *op);
+bool dk_op_started(const struct dk_op *op);  // its container, or its command
 bool dk_op_cancelled(const struct dk_op *op);
 
 #endif

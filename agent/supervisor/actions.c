@@ -418,10 +418,12 @@ void sup_read_status(struct sup_driver *d, struct sup_io *io) {
         sup_step_not_started(d, io->task, reason, true);
         return;
     }
+    bool started = n > 0 || io->spec == NULL || !io->spec->confirms_start;
     sup_spec_free(io->spec);
     io->spec = NULL;
-    struct sup_event e = {.type = SUP_EV_EXEC_OK, .task = io->task};
-    sup_driver_step(d, &e);
+    if (started) {
+        sup_driver_step(d, &(struct sup_event){.type = SUP_EV_EXEC_OK, .task = io->task});
+    }
 }
 
 static void status_ready(struct sup_driver *d, struct sup_watch *w, uint32_t events) {

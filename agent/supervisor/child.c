@@ -100,6 +100,9 @@ SUP_RAW static long arrange_fds(const struct sup_child_request *r) {
         }
     }
     long rv = r->status != 3 ? sup_raw(SYS_dup3, r->status, 3, O_CLOEXEC, 0) : 3;
+    if (rv >= 0 && r->spec->confirms_start) {
+        rv = sup_raw(SYS_fcntl, 3, F_SETFD, 0, 0);
+    }
     if (rv >= 0 && r->job >= 0) {
         rv = job < 0 ? job : sup_raw(SYS_dup3, job, 4, 0, 0);
     }

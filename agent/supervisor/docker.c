@@ -125,6 +125,9 @@ int sup_docker_spec_new(const Nodelink__V1__SupRun *run, const struct sup_spec_c
     int rv = sup_spec_new(&helper, context, reason, &spec);
     free(shell.env);
     if (rv == NL_OK && run->docker != NULL) {
+        // `docker run -d` returns as soon as its task is running.
+        spec->confirms_start =
+            run->docker->detached && (sup_docker_flags(run) & SUP_DOCKER_RUN) != 0;
         rv = pack_operation(spec, run->docker);
     }
     if (rv != NL_OK) {

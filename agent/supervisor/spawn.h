@@ -34,8 +34,9 @@ struct sup_spec {
     // Of a Docker operation (docker.h).
     uint8_t *docker;  // packed DockerOperation; NULL: none, or only to be found again
     size_t docker_len;
-    int in_fd;                  // standard input, or of one that has another descriptor 4; -1: none
-    bool outlives;              // the supervisor, also before its exec: of no task
+    bool confirms_start;  // it inherits the status pipe, and writes a byte once it has started
+    int in_fd;            // standard input, or of one that has another descriptor 4; -1: none
+    bool outlives;        // the supervisor, also before its exec: of no task
     struct sup_sealed *sealed;  // its secrets (secrets.h); NULL: none
 };
 
