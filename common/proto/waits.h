@@ -8,6 +8,8 @@
 #define NL_OUTPUT_WAIT(name) NODELINK__V1__OUTPUT_WAIT__OUTPUT_WAIT_##name
 
 #define NL_WAIT_CAPACITY_HINT "to change the limit, see the agent settings capacity and tasks-max"
+// Follows the name of the agent when a node refuses a task because of a pause.
+#define NL_REFUSED_AS_PAUSED " is paused ("
 #define NL_WAIT_PAUSE_HINT "an administrator can add --allow-paused to run, shell, cp or ssh"
 
 // This many shells of administrators on one host need no capacity slot. Further ones do.

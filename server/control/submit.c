@@ -13,6 +13,7 @@
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/proto/streams.h"
+#include "common/proto/waits.h"
 #include "common/tls/seal.h"
 #include "server/auth/auth.h"
 #include "server/auth/command_text.h"
@@ -348,6 +349,35 @@ static bool has_room(struct nl_control_op *op) {
            nl_submit_has_room(op, protobuf_c_message_get_packed_size(&request->spec->base));
 }
 
+// Returns the paused agent for which a new task would wait although its request did not ask to.
+// Such a task could start days later, and overwrite newer work.
+static const struct nl_agent *find_blocking_pause(const struct nl_control_op *op) {
+    const Nodelink__V1__SubmitTaskRequest *request = (const void *)op->request;
+    const Nodelink__V1__TaskSpec *spec = request->spec;
+    if (op->control->server->cluster == NULL || spec == NULL || spec->allow_paused ||
+        spec->wait_for_agent_ms > 0 || spec->start_by_ms > 0 || spec->start_within_ms > 0) {
+        return NULL;
+    }
+    const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
+    const struct nl_agent *agent = nl_state_agent(state, spec->agent_id);
+    bool blocks =
+        agent != NULL && agent->paused != NULL && nl_state_task(state, request->task_id) == NULL;
+    return blocks ? agent : NULL;
+}
+
+static bool passes_pause(struct nl_control_op *op) {
+    const struct nl_agent *agent = find_blocking_pause(op);
+    if (agent != NULL) {
+        nl_figures_reject(&op->control->server->figures, NL_REJECT_AGENT_OFFLINE);
+        nl_control_op_fail(op, NL_RPC_FAILED_PRECONDITION,
+                           "agent %s" NL_REFUSED_AS_PAUSED
+                           "%s); nothing was run. To queue the task until the agent is resumed, "
+                           "set a time to wait (wait_for_agent_ms)",
+                           agent->id, agent->paused);
+    }
+    return agent == NULL;
+}
+
 bool nl_submit_takes_secrets(struct nl_control_op *op, const Nodelink__V1__TaskSpec *spec) {
     if (spec->secrets == nullptr) {
         return true;
@@ -529,8 +559,8 @@ void nl_submit_propose(struct nl_control_op *op, const struct nl_who *who) {
     Nodelink__V1__Command command = nl_control_command(&m.base);
     op->write_lost = on_lost;
     nl_control_op_name(op, "task %s on agent %s", request->task_id, request->spec->agent_id);
-    if (is_allowed(op, who, &spec) && nl_control_has_no_mistake(op) && has_room(op) &&
-        nl_submit_takes_secrets(op, request->spec)) {
+    if (is_allowed(op, who, &spec) && nl_control_has_no_mistake(op) && passes_pause(op) &&
+        has_room(op) && nl_submit_takes_secrets(op, request->spec)) {
         nl_control_write_stamped(op, &command);
     }
 }
@@ -598,11 +628,27 @@ static void submit(struct nl_control_op *op) {
     }
 }
 
+static void submit_after_read(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    (void)header;
+    ProtobufCMessage *request = nl_message_clone(op->request);
+    if (request == NULL) {
+        nl_control_no_memory(op->call);
+        return;
+    }
+    struct nl_control_op *write = nl_control_op_new(op->control->server, op->call, request);
+    if (write != NULL) {
+        submit(write);
+    }
+}
+
 void nl_control_submit(struct nl_control_op *op) {
     static const nl_job_serve serve = submit;
     const Nodelink__V1__SubmitTaskRequest *request = (const void *)op->request;
     if (request->spec != NULL && request->spec->job[0] != '\0') {
         nl_job_call(op, &serve);
+    } else if (find_blocking_pause(op) != NULL) {
+        // A follower may not have applied the end of the pause yet.
+        nl_control_read(op, NULL, submit_after_read);
     } else {
         submit(op);
     }

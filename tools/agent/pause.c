@@ -37,7 +37,7 @@ static int pause_or_resume_agent(struct nl_cli *cli, const char *agent, void *us
     if (reply != NULL && !nl_output_is_text(cli)) {
         nl_output_print(json_pack("{s:s, s:b}", "agent", agent, "changed", (int)reply->changed));
     } else if (reply != NULL && pauses) {
-        printf("%s is paused: new tasks wait, and %u running tasks continue\n", agent,
+        printf("%s is paused: it accepts no new tasks, and %u running tasks continue\n", agent,
                reply->tasks_running);
     } else if (reply != NULL) {
         printf("%s %s\n", agent, reply->changed ? "is resumed" : "was not paused");
@@ -67,8 +67,8 @@ const struct nl_command NL_CMD_AGENT_PAUSE = {
     .operands = "AGENTS",
     .summary = "Stop sending new tasks to agents",
     .details =
-        "Running tasks continue. A new task for a paused agent waits until you resume the agent, "
-        "or until the task's --wait-for-agent time or deadline passes. A run on several agents "
+        "Running tasks continue. A new task for a paused agent fails at once, unless it has "
+        "--wait-for-agent or --start-by. A run on several agents "
         "normally skips paused agents and reports them. To work on a paused host, an administrator "
         "can add --allow-paused to run, shell, cp or ssh.\n",
     .examples = "nodelink agent pause web-07 --reason \"new disk\"\n",

@@ -220,9 +220,9 @@ static int fill_plan(struct creation *c, char **agents) {
     } else {
         nl_random_id(c->roll->id);
         plan->task_key = nl_message_text(key);
-        // With --idempotency-key or --detach, tasks wait for a paused agent, as a task submitted on
-        // its own does.
-        plan->wait_paused = (key != NULL || of->options->detach) && !of->no_wait;
+        // With --idempotency-key or --detach, tasks wait for a paused agent if they have a time
+        // limit for it, as a task submitted on its own does.
+        plan->wait_paused = (key != NULL || of->options->detach) && of->spec.wait_for_agent_ms > 0;
     }
     c->request.run_id = c->roll->id;
     c->request.if_plan = nl_message_text(of->options->if_plan);

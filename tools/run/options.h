@@ -92,8 +92,8 @@ struct nl_run_options {
 #define NL_RUN_WAIT_UNTIL_LOST_ARG \
     NL_RUN_WAIT_ARG(NULL, \
      ". A run on several agents normally skips paused agents instead (default: until a " \
-     "disconnected agent is marked as lost, which takes about a minute; no limit for a paused " \
-     "agent)")
+     "disconnected agent is marked as lost, which takes about a minute; a task for a paused " \
+     "agent fails at once)")
 
 #define NL_RUN_ALLOW_PAUSED_ARG(at) \
     {"allow-paused", 0, NL_ARG_BOOL, (at), NULL, NULL, \

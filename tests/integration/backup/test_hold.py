@@ -23,7 +23,7 @@ def test_old_work_waits_and_newer_work_lives(go_back, nodes, evidence, tmp_path)
         kept, dropped = (rollout(cluster, evidence, key, gate) for key in ("kept", "dropped"))
         wait_for("both canaries", lambda: len(evidence.starts()) == 2)
         assert cluster.nl("agent", "pause", "a3").returncode == 0
-        waiting = cluster.submit("a3", evidence.command("waiting"))
+        waiting = cluster.submit("a3", evidence.command("waiting"), options=["--wait-for-agent=1h"])
         for name, when in (("once", ["--at", "1h"]), ("often", ["--every", "1s"])):
             cluster.nl("schedule", "add", name, "a2", *when, "--", evidence.command(name))
         backup(cluster, tmp_path / "backup", "n1")

@@ -146,7 +146,7 @@ def test_completion_asks_the_cluster(cluster):
 @pytest.mark.parametrize(
     "args",
     [
-        ["run", "a2", "--wait-for-agent", "0s", "--", "true"],
+        ["run", "a2", "--", "true"],
         ["shell", "a2"],
         ["cp", __file__, "a2:{}/"],
         ["cp", f"a2:{__file__}", "{}/"],

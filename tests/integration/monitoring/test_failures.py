@@ -72,8 +72,8 @@ def test_a_task_with_an_idempotency_key_is_checked_again(
         fleet: Cluster, tmp_path: pathlib.Path) -> None:
     do(fleet, "agent", "label", "a1,a2", "role=scratch")
     do(fleet, "agent", "pause", "a2")
-    do(fleet, "run", "role=scratch", "--idempotency-key", new_id("key"), "--detach", "--",
-       f"touch {tmp_path}/$NODELINK_AGENT_ID")
+    do(fleet, "run", "role=scratch", "--idempotency-key", new_id("key"), "--detach",
+       "--wait-for-agent", "1h", "--", f"touch {tmp_path}/$NODELINK_AGENT_ID")
     run = fleet.json("run", "list")[0]["id"]
     do(fleet, "agent", "label", "a2", "role=db")
     do(fleet, "agent", "resume", "a2")

@@ -353,7 +353,7 @@ def test_a_host_is_taken_out_for_maintenance(cluster, journal):
     assert pause.returncode == 0 and "0 running tasks continue" in pause.stdout, pause.stderr
     done = cluster.nl("run", "a3", "--wait-for-agent", "0s", "--", journal.command())
     assert done.returncode == 126 and "a3 is paused (new disk); nothing was run" in done.stderr
-    waits = cluster.submit("a3", journal.command())
+    waits = cluster.submit("a3", journal.command(), options=["--wait-for-agent", "1h"])
     done = cluster.nl("run", "a[2-4]", "--", journal.command())
     assert done.returncode == 1 and "skipped: the agent is paused" in done.stderr
     assert journal.begun() == {"a2", "a4"}

@@ -28,7 +28,7 @@ def admin(people: People, *args: object, **kw: str) -> Result:
 
 
 def test_only_the_task_with_the_override_starts(people: People) -> None:
-    queued = admin(people, "run", "a1", "-d", "--", "true")
+    queued = admin(people, "run", "a1", "-d", "--wait-for-agent", "1h", "--", "true")
     assert "a1 is paused (new disk)" in queued.stderr and "--allow-paused" in queued.stderr
     done = admin(people, "run", "a1", "--allow-paused", "--task-id", "fix", "--", "echo fixed")
     assert (done.stdout, done.stderr) == ("fixed\n", "")
@@ -54,12 +54,23 @@ def test_a_waiting_override_starts_when_the_agent_reconnects(people: People) -> 
     assert cluster.wait_task(task)["state"] == "completed"
 
 
-@pytest.mark.parametrize("args", [("shell", "a1"), ("cp", __file__, "a1:/dev/null/x")])
+@pytest.mark.parametrize("args", [
+    ("shell", "a1"), ("cp", __file__, "a1:/dev/null/x"), ("run", "a1", "--", "true"),
+    ("run", "a1", "-d", "--", "true"), ("docker", "ps", "a1")])
 def test_without_it_the_error_names_the_pause_and_the_flag(
         people: People, args: tuple[str, ...]) -> None:
     done = people.nl("admin", *args, input="")
     assert done.returncode == 126 and "is paused (new disk)" in done.stderr, done
     assert "--allow-paused" in done.stderr
+
+
+def test_no_task_waits_unless_it_was_asked_to(people: People) -> None:
+    cluster = people.cluster
+    reply = Api(cluster, "n1").ask("POST", "/v1/tasks", {"agent": "a1", "cmd": "true"})
+    assert reply.status == 409 and b"is paused (new disk)" in reply.body, reply.body
+    done = cluster.nl("run", "a1,a2", "-d", "--", "true")
+    assert done.returncode == 1 and "skipped: the agent is paused" in done.stderr, done
+    assert not cluster.json("task", "list", "-a", "a1", "-s", "pending")
 
 
 def test_shell_ssh_and_cp(people: People, tmp_path: pathlib.Path) -> None:

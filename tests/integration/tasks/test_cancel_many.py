@@ -19,9 +19,14 @@ def pending(people: People) -> set[str]:
     return {t["id"] for t in people.cluster.json("task", "list", "-s", "pending", "-n", "0")}
 
 
+def queue_task(people: People, agent: str, command: str) -> str:
+    task: str = people.cluster.submit(agent, command, options=["--wait-for-agent", "1h"])
+    return task
+
+
 def test_several_ids(people: People) -> None:
     cluster = people.cluster
-    one, two, three = (cluster.submit("a1", "true") for _ in range(3))
+    one, two, three = (queue_task(people, "a1", "true") for _ in range(3))
     assert people.do("task", "cancel", one, two[:8]) == "2 tasks: 2 cancelled before starting"
     assert pending(people) == {three}
     done = cluster.nl("task", "cancel", "missing", one, three)
@@ -33,10 +38,10 @@ def test_several_ids(people: People) -> None:
 
 def test_filters_cancel_a_queue_of_several_pages_and_nothing_else(people: People) -> None:
     cluster = people.cluster
-    kept = {cluster.submit("a2", "runaway"), cluster.submit("a1", "true")}
+    kept = {queue_task(people, "a2", "runaway"), queue_task(people, "a1", "true")}
     request = stubs()["control"].SubmitTaskRequest
     control = cluster.control("n1")
-    spec = {"agent_id": "a1", "cmd": "runaway"}
+    spec = {"agent_id": "a1", "cmd": "runaway", "wait_for_agent_ms": 3_600_000}
     queue = (request(task_id=f"q{i}", spec=spec) for i in range(520))
     for _ in control.SubmitTasks(queue):
         pass
@@ -52,7 +57,7 @@ def test_filters_cancel_a_queue_of_several_pages_and_nothing_else(people: People
 
 
 def test_a_task_that_the_user_may_not_cancel_is_reported(people: People) -> None:
-    task = people.cluster.submit("a1", "true")
+    task = queue_task(people, "a1", "true")
     done = people.nl("viewer", "task", "cancel", "--state", "pending")
     assert (done.returncode, done.stdout) == (1, "1 task: 1 not cancelled\n"), done
     assert "not allowed" in done.stderr and pending(people) == {task}
@@ -68,7 +73,7 @@ def test_an_unclear_selection_is_refused(people: People, args: list[str]) -> Non
 
 def test_a_repeated_filter_is_refused(people: People) -> None:
     cluster = people.cluster
-    tasks = {cluster.submit("a1", "true"), cluster.submit("a2", "true")}
+    tasks = {queue_task(people, "a1", "true"), queue_task(people, "a2", "true")}
     for args in [["task", "cancel", "-a", "a1", "--agent", "a2"],
                  ["task", "cancel", "-c", "other", "-c", "true"],
                  ["task", "cancel", "--since", "1s", "--since", "1h"],

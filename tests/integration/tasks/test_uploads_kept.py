@@ -146,7 +146,8 @@ def test_long_pause(impatient, tmp_path):
 @needs_failpoints
 def test_pending_task(impatient, tmp_path):
     ok(impatient, "agent", "pause", "a2")
-    task = ok(impatient, "run", "a2", "--detach", "--", "-", input=script(tmp_path / "journal"))
+    task = ok(impatient, "run", "a2", "--detach", "--wait-for-agent", "1h", "--", "-",
+              input=script(tmp_path / "journal"))
     outlast_expiry(impatient)
     ok(impatient, "agent", "resume", "a2")
     assert impatient.wait_task(task)["state"] == "completed"

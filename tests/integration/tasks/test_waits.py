@@ -131,7 +131,7 @@ def test_a_pause_and_a_retry_delay_are_stated(cluster, tmp_path):
     task, log = new_id(), tmp_path / "log"
     assert cluster.nl("agent", "pause", "a1", "--reason", "new disk").returncode == 0
     with submitted(cluster), client(cluster, log, "run", "a1", "--task-id", task, "--attempts", "2",
-                                    "--retry-delay", "1h", "--", "false"):
+                                    "--retry-delay", "1h", "--wait-for-agent", "2h", "--", "false"):
         try:
             says(log, "a1 is paused (new disk)")
             waits(cluster, task, "paused")
