@@ -20,7 +20,7 @@ struct nl_docker_options {
      NL_DOCKER_ARG(detach),                                                                       \
      NULL,                                                                                        \
      NULL,                                                                                        \
-     "Print the id of each task and return without waiting"},                                     \
+     "Print the id of each task and do not wait for its end"},                                    \
         {"task-id",                                                                               \
          0,                                                                                       \
          NL_ARG_STRING,                                                                           \

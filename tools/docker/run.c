@@ -163,7 +163,8 @@ const struct nl_command NL_CMD_DOCKER_RUN = {
         "container.\n"
         "\n"
         "The exit codes are those of 'nodelink run'; 125 also means that Docker refused to start "
-        "the container.\n",
+        "the container. With -d, the command waits until the container has started, and exits "
+        "with 1 if it could not start.\n",
     .examples =
         "nodelink docker run web-1 nginx:1.25 --name web -p 8080:80 -d\n"
         "nodelink docker run web-1 busybox --rm -- echo hello\n",

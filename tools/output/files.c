@@ -10,8 +10,9 @@
 #include "common/base/fs.h"
 #include "common/base/outfile.h"
 
-enum { NAME_SIZE = 160 };
+enum { NAME_SIZE = 256 };
 
+static const char PREVIOUS[] = "@previous";
 static const char *const STREAM_SUFFIXES[] = {"", "@stderr"}, *const ENDS[] = {"@partial", ""};
 
 int nl_run_files_open(const char *path) {
@@ -46,6 +47,17 @@ static int remove_earlier_file(int folder, const char *name) {
     return nl_err_from_errno(errno);
 }
 
+static int rename_earlier_file(int folder, const char *name, const char *previous) {
+    struct stat st;
+    if (fstatat(folder, name, &st, 0) != 0 || !S_ISREG(st.st_mode)) {
+        return NL_OK;
+    }
+    if (nl_outfile_is_special(folder, previous)) {
+        return NL_EEXIST;
+    }
+    return renameat(folder, name, folder, previous) == 0 ? NL_OK : nl_err_from_errno(errno);
+}
+
 bool nl_run_files_exist(int folder, const char *agent, bool complete) {
     for (int stream = 0; stream < NL_N_STREAMS; stream++) {
         char name[NAME_SIZE];
@@ -64,13 +76,16 @@ int nl_run_files_write(int folder, const char *agent, struct nl_spool *spool,
     int rv = NL_OK;
     for (int stream = 0; stream < NL_N_STREAMS; stream++) {
         for (int whole = 0; whole < 2; whole++) {
-            char name[NAME_SIZE];
+            char name[NAME_SIZE], previous[NAME_SIZE + sizeof PREVIOUS];
             snprintf(name, sizeof name, "%s%s%s", agent, STREAM_SUFFIXES[stream], ENDS[whole]);
+            snprintf(previous, sizeof previous, "%s%s", name, PREVIOUS);
             bool wanted = kept != NULL && whole == complete &&
                           (stream == NL_STDOUT || kept[stream].bytes > 0);
             int one;
             if (wanted) {
                 one = write_file(folder, name, spool, &kept[stream]);
+            } else if (kept == NULL || (whole && !complete)) {
+                one = rename_earlier_file(folder, name, previous);
             } else {
                 one = remove_earlier_file(folder, name);
             }

@@ -9,7 +9,8 @@
 int nl_run_files_open(const char *path);
 // Writes stdout to AGENT, and stderr, if any, to AGENT@stderr. The suffix "@partial" marks
 // incomplete output. Agent ids cannot contain @. Replaces files of an earlier run with these names.
-// If `kept` is NULL, only removes those files, and returns an error if one of them remains.
+// Earlier files get the suffix "@previous" instead if `kept` is NULL, or if they are complete and
+// the new output is not.
 int nl_run_files_write(int folder, const char *agent, struct nl_spool *spool,
                        const struct nl_kept *kept, bool complete);
 // Returns whether the directory has any saved output of the agent: in the files for complete output

@@ -202,6 +202,8 @@ void nl_run_aggregate_end(struct nl_run_job *job, const Nodelink__V1__Task *task
         broken = broken || kept[i].broken;
     }
     job->heard.complete = !job->gaps && !broken && nl_run_json_output_all(task, bytes);
+    job->heard.too_long = !nl_output_is_text(job->many->cli) && look->folder < 0 &&
+                          !nl_run_json_output_fits(job->many->plan, bytes);
     bool ran = strcmp(job->verdict.outcome, "not_started") != 0;
     if (look->folder >= 0 && job->accepted && (ran || bytes[0] + bytes[1] > 0)) {
         save_files(job, bytes[0] + bytes[1] > 0);
@@ -215,13 +217,13 @@ void nl_run_aggregate_end(struct nl_run_job *job, const Nodelink__V1__Task *task
 
 // ---- after all tasks have ended --------------------------------------------
 
-void nl_run_aggregate_remove_stale(struct nl_run_many *m) {
+void nl_run_aggregate_rename_stale(struct nl_run_many *m) {
     for (size_t i = 0; m->look != NULL && m->look->folder >= 0 && i < m->n; i++) {
         const struct nl_run_job *job = &m->jobs[i];
         if (!job->heard.has_file) {
             report_storage_error(m->look,
                                  nl_run_files_write(m->look->folder, job->name, NULL, NULL, false),
-                                 "remove the earlier file of", job->name);
+                                 "rename the earlier file of", job->name);
         }
     }
 }

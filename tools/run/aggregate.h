@@ -25,6 +25,7 @@ struct nl_run_captured {
     struct nl_run_group *group;         // or NULL
     struct nl_run_job *next;            // the next job in the group
     bool complete;
+    bool too_long;  // for -o json, and no file has all of it
     bool has_file;  // in the --output-dir directory
 };
 
@@ -40,9 +41,9 @@ void nl_run_aggregate_again(struct nl_run_job *job);
 // NULL.
 void nl_run_aggregate_end(struct nl_run_job *job, const Nodelink__V1__Task *task);
 
-// Call this after the run. Removes from the --output-dir directory the earlier files of the agents
+// Call this after the run. In the --output-dir directory, renames the earlier files of the agents
 // that produced no file in this run.
-void nl_run_aggregate_remove_stale(struct nl_run_many *m);
+void nl_run_aggregate_rename_stale(struct nl_run_many *m);
 // Prints the result for -b and --diff after all tasks have ended.
 void nl_run_aggregate_print(struct nl_run_many *m);
 // Adds the job's output to its JSON object.

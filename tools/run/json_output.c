@@ -11,6 +11,11 @@ size_t nl_run_json_output_max(const struct nl_run_plan *plan, enum nl_stream str
     return whole ? RENDER_BYTES_MAX : TEXT_BYTES_MAX;
 }
 
+bool nl_run_json_output_fits(const struct nl_run_plan *plan, const uint64_t bytes[NL_N_STREAMS]) {
+    return bytes[NL_STDOUT] <= nl_run_json_output_max(plan, NL_STDOUT) &&
+           bytes[NL_STDERR] <= nl_run_json_output_max(plan, NL_STDERR);
+}
+
 // The result's byte counts are trusted only if the result has a digest of the output. Without a
 // digest the counts may be incomplete, for example after a third-party agent switched nodes.
 bool nl_run_json_output_all(const Nodelink__V1__Task *task, const uint64_t bytes[NL_N_STREAMS]) {

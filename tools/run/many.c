@@ -12,8 +12,6 @@
 #include "common/proto/waits.h"
 #include "tools/core/interrupt.h"
 #include "tools/core/warnings.h"
-#include "tools/core/write.h"
-#include "tools/output/line.h"
 #include "tools/run/many.h"
 #include "tools/run/rollout.h"
 #include "tools/run/submit.h"
@@ -21,109 +19,15 @@
 #include "tools/task/cancel.h"
 
 enum {
-    HELD_BYTES_MAX = 8 << 20,    // of all unfinished lines; then they are cut sooner
-    LINE_BYTES_KEPT = 64 << 10,  // of its memory, for the next one
     PROGRESS_MS = 200,
     PARALLEL = 50,
     LOOKUP_MS = 3000,
-    UNREAD_NOTICE_MS = 1000,
 };
 
 #define DETAIL(name) NODELINK__V1__RUN_DETAIL__RUN_DETAIL_##name
 #define MARK(name) NODELINK__V1__RUN_MARK__RUN_##name
 
 // ---- output ----------------------------------------------------------------
-
-// Without this, a command that never ends would look like a client that hangs.
-static void tell_unread(struct nl_run_many *m) {
-    uint64_t now_ms = nl_clock_mono_ms();
-    if (m->tell_unread_ms == 0) {
-        m->tell_unread_ms = now_ms + UNREAD_NOTICE_MS;
-    } else if (now_ms >= m->tell_unread_ms && m->active > 0 && !m->cancelled) {
-        m->tell_unread_ms = UINT64_MAX;
-        fprintf(stderr,
-                "nodelink: the output is discarded, but the commands continue; waiting for them to "
-                "end (Ctrl-C %s)\n",
-                nl_run_only_watches(m) ? "stops waiting" : "cancels them");
-    }
-}
-
-// The tasks go on: they may be halfway through something.
-static void write_out(struct nl_run_many *m, enum nl_stream stream, const uint8_t *data,
-                      size_t len) {
-    int fd = stream == NL_STDOUT ? STDOUT_FILENO : STDERR_FILENO;
-    m->unwritten = m->unwritten || nl_cli_write(m->cli, fd, data, len) != NL_OK;
-    if (m->unwritten) {
-        tell_unread(m);
-    }
-}
-
-static void write_line(struct nl_run_job *job, enum nl_stream stream, const uint8_t *data,
-                       size_t len) {
-    struct nl_run_many *m = job->many;
-    struct nl_buf out;
-    nl_buf_init(&out, 0);
-    nl_run_many_clear(m);
-    if (nl_run_line(&out, job->prefix, data, len, m->colours[stream]) == NL_OK) {
-        write_out(m, stream, out.data, out.len);
-    }
-    nl_buf_close(&out);
-}
-
-static void flush_line(struct nl_run_job *job, enum nl_stream stream, bool whole) {
-    struct nl_buf *line = &job->line[stream];
-    if (whole || line->len > 0) {
-        write_line(job, stream, line->data, line->len);
-        job->many->held -= line->len;
-        if (line->len > LINE_BYTES_KEPT) {
-            nl_buf_close(line);
-            nl_buf_init(line, NL_RUN_LINE_BYTES_MAX);
-        }
-        nl_buf_clear(line);
-    }
-}
-
-// Writes several complete lines at once. Returns how many bytes of `data` they have.
-static size_t write_lines(struct nl_run_job *job, enum nl_stream stream, const uint8_t *data,
-                          size_t len) {
-    struct nl_buf out;
-    nl_buf_init(&out, 0);
-    size_t used = nl_run_lines(&out, job->prefix, data, len, job->many->colours[stream]);
-    if (used > 0) {
-        nl_run_many_clear(job->many);
-        write_out(job->many, stream, out.data, out.len);
-    }
-    nl_buf_close(&out);
-    return used;
-}
-
-// Whole lines only, so that the agents' lines don't mix; a very long one is cut into several.
-static void add_output(struct nl_run_job *job, enum nl_stream stream, const uint8_t *data,
-                       size_t len) {
-    struct nl_buf *line = &job->line[stream];
-    while (len > 0) {
-        size_t written = line->len == 0 ? write_lines(job, stream, data, len) : 0;
-        if (written > 0) {
-            data += written;
-            len -= written;
-            continue;
-        }
-        const uint8_t *newline = memchr(data, '\n', len);
-        size_t part = newline != NULL ? (size_t)(newline - data) : len;
-        size_t room = NL_RUN_LINE_BYTES_MAX - line->len, left = HELD_BYTES_MAX - job->many->held;
-        room = room < left ? room : left;
-        bool full = part > room;
-        part = full ? room : part;
-        nl_buf_append(line, data, part);
-        job->many->held += part;
-        if (full || newline != NULL) {
-            flush_line(job, stream, newline != NULL && !full);
-            part += !full;
-        }
-        data += part;
-        len -= part;
-    }
-}
 
 static void on_output(void *user, enum nl_stream stream, const uint8_t *data, size_t len) {
     struct nl_run_job *job = user;
@@ -138,7 +42,7 @@ static void on_output(void *user, enum nl_stream stream, const uint8_t *data, si
     if (!nl_output_is_text(m->cli) || m->left || (m->plan->report != NULL && stream == NL_STDOUT)) {
         return;
     }
-    add_output(job, stream, data, len);
+    nl_run_job_print(job, stream, data, len);
 }
 
 static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to,
@@ -162,8 +66,7 @@ static void on_attempt(void *user, uint32_t attempt) {
     if (job->many->look != NULL) {
         nl_run_aggregate_again(job);
     }
-    flush_line(job, NL_STDOUT, false);
-    flush_line(job, NL_STDERR, false);
+    nl_run_job_flush(job);
 }
 
 // A run with an idempotency key adopts the tasks that earlier commands have submitted with it.
@@ -185,6 +88,8 @@ static void on_task(void *user, const Nodelink__V1__Task *task) {
     nl_run_disconnected_task(&job->away, task);
     if (job->many->cancelled) {
         cancel_orphan(job);
+    } else if (nl_run_awaits_container(job->many->plan) && nl_run_container_started(task)) {
+        nl_follow_stop(job->follow);
     }
 }
 
@@ -202,9 +107,7 @@ static void on_wait(void *user, Nodelink__V1__WaitKind kind, const char *line) {
 
 static void finish_job(struct nl_run_job *job, struct nl_verdict verdict, const char *why) {
     struct nl_run_many *m = job->many;
-    if (job->incomplete && m->plan->run == NULL) {  // not if it only follows an existing run
-        verdict = nl_verdict_with_gaps(verdict);
-    }
+    verdict = nl_run_job_judge_output(job, verdict, &why);
     job->verdict = verdict;
     job->done = true;
     job->awaiting = false;
@@ -215,8 +118,7 @@ static void finish_job(struct nl_run_job *job, struct nl_verdict verdict, const 
         job->took_ms = nl_clock_mono_ms() - job->started_ms;
     }
     nl_run_disconnected_over(&job->away);
-    flush_line(job, NL_STDOUT, false);
-    flush_line(job, NL_STDERR, false);
+    nl_run_job_flush(job);
     m->active--;
     m->done++;
     m->failed += verdict.exit_code != 0;
@@ -225,6 +127,16 @@ static void finish_job(struct nl_run_job *job, struct nl_verdict verdict, const 
 void nl_run_job_end(struct nl_run_job *job, struct nl_verdict verdict, const char *why) {
     finish_job(job, verdict, why);
     nl_run_many_launch(job->many);
+}
+
+static void finish_detached(struct nl_run_job *job, bool waits) {
+    if (nl_output_is_text(job->many->cli)) {
+        nl_run_many_clear(job->many);
+        printf("%s %s\n", job->agent, job->task_id);
+    }
+    job->many->uncreated += waits;
+    finish_job(job, (struct nl_verdict){"submitted", NL_EXIT_OK},
+               waits ? "the task is created when it is this host's turn" : NULL);
 }
 
 static void leave_unused(struct nl_run_job *job) {
@@ -336,8 +248,7 @@ static void end_task(struct nl_run_job *job, const struct nl_client_error *error
         job->task = task != NULL ? (void *)nl_message_clone(&task->base) : NULL;
         job->why = why != NULL ? strdup(why) : NULL;
         nl_run_disconnected_over(&job->away);
-        flush_line(job, NL_STDOUT, false);
-        flush_line(job, NL_STDERR, false);
+        nl_run_job_flush(job);
         nl_run_job_settle(job);
     } else {
         if (job->many->look != NULL) {
@@ -351,7 +262,12 @@ static void on_end(void *user, const struct nl_client_error *error,
                    const Nodelink__V1__Task *task) {
     struct nl_run_job *job = user;
     job->follow = NULL;
-    end_task(job, error, task);
+    if (nl_run_awaits_container(job->many->plan) && !job->many->cancelled &&
+        nl_run_container_started(task)) {
+        finish_detached(job, false);
+    } else {
+        end_task(job, error, task);
+    }
     nl_run_many_launch(job->many);
 }
 
@@ -441,7 +357,7 @@ void nl_run_job_watch(struct nl_run_job *job) {
         .run_id = m->roll != NULL ? m->roll->id : NULL,
         .submitted = true,
         .attempt = 1,
-        .output = !is_fetch,
+        .output = !is_fetch && !nl_run_awaits_container(m->plan),
         .patience_ms = m->plan->options->patience_ms,
     };
     if (nl_follow_start(m->client, &options, &EVENTS, job, &job->follow) != NL_OK) {
@@ -473,16 +389,10 @@ static void follow_job(struct nl_run_job *job) {
 static void go_on(struct nl_run_job *job) {
     struct nl_run_many *m = job->many;
     job->accepted = true;
-    if (m->plan->options->detach && !m->cancelled) {
-        if (nl_output_is_text(m->cli)) {
-            nl_run_many_clear(m);
-            printf("%s %s\n", job->agent, job->task_id);
-        }
-        bool waits = m->roll != NULL && !nl_run_roll_is_over(m->roll) &&
-                     nl_run_roll_mark(m->roll, (size_t)(job - m->jobs)) == MARK(WAITING);
-        m->uncreated += waits;
-        finish_job(job, (struct nl_verdict){"submitted", NL_EXIT_OK},
-                   waits ? "the task is created when it is this host's turn" : NULL);
+    bool waits = m->roll != NULL && !nl_run_roll_is_over(m->roll) &&
+                 nl_run_roll_mark(m->roll, (size_t)(job - m->jobs)) == MARK(WAITING);
+    if (m->plan->options->detach && !m->cancelled && (waits || !nl_run_awaits_container(m->plan))) {
+        finish_detached(job, waits);
     } else {
         follow_job(job);
     }
@@ -809,7 +719,7 @@ static void run_jobs(struct nl_run_many *m) {
 
 static int report(struct nl_run_many *m) {
     bool ok = m->done == m->n && m->failed == 0;
-    nl_run_aggregate_remove_stale(m);
+    nl_run_aggregate_rename_stale(m);
     if (m->plan->report != NULL) {
         m->plan->report(m, ok);
     } else if (!nl_output_is_text(m->cli)) {

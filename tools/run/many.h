@@ -94,6 +94,14 @@ void nl_run_many_close_list(struct nl_run_many *m);
 // Like nl_run_fold, for the agents of the wanted jobs.
 char *nl_run_many_fold(const struct nl_run_many *m, bool (*wanted)(const struct nl_run_job *job));
 
+// ---- lines.c ----
+
+// Prints the complete lines of a job's output, and holds back the rest.
+void nl_run_job_print(struct nl_run_job *job, enum nl_stream stream, const uint8_t *data,
+                      size_t len);
+// Prints what was held back.
+void nl_run_job_flush(struct nl_run_job *job);
+
 // ---- many.c ----
 
 // The cluster has reported new progress of the run.

@@ -468,11 +468,18 @@ static void on_moved(void *user, const char *from, const char *to, const char *w
     }
 }
 
+static bool awaits_container(const struct session *s) {
+    return nl_run_awaits_container(s->plan) && !s->cancel_wanted;
+}
+
 static void on_task(void *user, const Nodelink__V1__Task *task) {
     struct session *s = user;
     bool news = task->state != s->state;
     s->state = task->state;
     nl_run_disconnected_task(&s->away, task);
+    if (awaits_container(s) && nl_run_container_started(task)) {
+        nl_follow_stop(s->follow);
+    }
     if (news && task->state == NODELINK__V1__TASK_STATE__TASK_UNKNOWN && remarks(s)) {
         nl_console_say(s->console, "agent %s is unreachable; waiting for news of task %s", s->agent,
                        s->task_id);
@@ -563,15 +570,26 @@ static void print_refused(const struct session *s) {
                  "cannot attach to session %s on %s: %s", s->task_id, s->agent, s->refusal.text);
 }
 
+static bool is_too_long(const struct session *s) {
+    return !nl_output_is_text(s->cli) && s->plan->transfer == NULL &&
+           !nl_run_json_output_fits(s->plan, s->bytes);
+}
+
 // A terminal drops old output by design, and `attach` did not run the command.
 static struct nl_verdict verdict_of(const struct session *s, const Nodelink__V1__Task *task) {
     struct nl_verdict verdict = nl_verdict_of_task(task, s->cancel_sent && !s->reader_gone);
+    if (awaits_container(s) && verdict.exit_code == NL_EXIT_CLUSTER) {
+        verdict.exit_code = NL_EXIT_FAILED;  // the cluster has accepted the task
+    }
     bool for_person = s->plan->spec.terminal != NULL && isatty(STDOUT_FILENO) == 1;
-    return s->gaps && !for_person && s->plan->existing == NULL ? nl_verdict_with_gaps(verdict)
-                                                               : verdict;
+    bool incomplete = is_too_long(s) || (s->gaps && !for_person && s->plan->existing == NULL);
+    return incomplete ? nl_verdict_with_gaps(verdict) : verdict;
 }
 
 static void print_missing(const struct session *s) {
+    if (is_too_long(s)) {
+        nl_output_notice(s->cli, "task %s: " NL_RUN_JSON_TOO_LONG, s->task_id);
+    }
     if (s->missing > 0 && nl_output_is_text(s->cli)) {
         fprintf(stderr,
                 "nodelink: the output of task %s on %s is incomplete: %" PRIu64
@@ -643,6 +661,19 @@ static void on_end(void *user, const struct nl_client_error *error,
     }
 }
 
+static void print_detached(struct session *s, Nodelink__V1__TaskState state);
+
+static void on_followed(void *user, const struct nl_client_error *error,
+                        const Nodelink__V1__Task *task) {
+    struct session *s = user;
+    if (awaits_container(s) && !s->left && nl_run_container_started(task)) {
+        s->follow = NULL;
+        print_detached(s, task->state);
+    } else {
+        on_end(s, error, task);
+    }
+}
+
 static const struct nl_follow_events EVENTS = {
     .on_task = on_task,
     .on_wait = on_wait,
@@ -651,7 +682,7 @@ static const struct nl_follow_events EVENTS = {
     .on_gap = on_gap,
     .on_attempt = on_attempt,
     .on_moved = on_moved,
-    .on_end = on_end,
+    .on_end = on_followed,
 };
 
 // ---- submit ----------------------------------------------------------------
@@ -695,7 +726,7 @@ static void print_detached(struct session *s, Nodelink__V1__TaskState state) {
 static void go_on(struct session *s) {
     struct nl_follow_options options = {
         .task_id = s->task_id,
-        .output = true,
+        .output = !awaits_container(s),
         .report_close = passes_close_on(s),
         .submitted = true,
         .attempt = 1,
@@ -705,7 +736,7 @@ static void go_on(struct session *s) {
         options = *s->plan->existing;
     }
     s->accepted = true;
-    if (s->plan->options->detach && !s->cancel_wanted) {
+    if (s->plan->options->detach && !s->cancel_wanted && !awaits_container(s)) {
         print_detached(s, s->state);
         return;
     }

@@ -204,6 +204,20 @@ bool nl_run_result_awaits_cause(struct nl_run_job *job, Nodelink__V1__RunMark ma
     return job->rereading;
 }
 
+// A user without the output permission follows a run for its result, unless a flag asks for output.
+struct nl_verdict nl_run_job_judge_output(const struct nl_run_job *job, struct nl_verdict verdict,
+                                          const char **why) {
+    const struct nl_run_plan *plan = job->many->plan;
+    const struct nl_run_options *o = plan->options;
+    bool wants_result_only =
+        job->output_denied && plan->run != NULL && !o->gather && !o->diff && o->output_dir == NULL;
+    if (job->heard.too_long && (*why == NULL || **why == '\0')) {
+        *why = NL_RUN_JSON_TOO_LONG;
+    }
+    bool incomplete = job->heard.too_long || (job->incomplete && !wants_result_only);
+    return incomplete ? nl_verdict_with_gaps(verdict) : verdict;
+}
+
 void nl_run_results_watch(struct nl_run_many *m) {
     const struct nl_run_plan *plan = m->plan;
     const Nodelink__V1__TaskSpec *spec = plan->run != NULL ? plan->run->plan->spec : &plan->spec;

@@ -8,6 +8,8 @@
 #include <nodelink/v1/control.pb-c.h>
 #include <uv.h>
 
+#include "tools/core/verdict.h"
+
 struct nl_run_job;
 struct nl_run_many;
 
@@ -46,5 +48,9 @@ void nl_run_result_close(struct nl_run_job *job);
 // was lost during its reboot reports the cause only when it is back. A user who may not read the
 // output cannot watch the task, but may read its result.
 bool nl_run_result_awaits_cause(struct nl_run_job *job, Nodelink__V1__RunMark mark);
+
+// Returns the verdict on a job whose output may be incomplete, and explains it in an empty *why.
+struct nl_verdict nl_run_job_judge_output(const struct nl_run_job *job, struct nl_verdict verdict,
+                                          const char **why);
 
 #endif

@@ -7,6 +7,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/proto/runs.h"
+#include "common/proto/waits.h"
 #include "tools/core/interrupt.h"
 
 enum { SUBMIT_MS_MAX = 10000, ASK_MS = 2000 };
@@ -99,8 +100,13 @@ static void on_submitted(void *user, const struct nl_client_error *error,
         return;
     }
     s->error = *error;
+    if (error->code == NL_RPC_FAILED_PRECONDITION &&
+        strstr(error->text, NL_REFUSED_AS_PAUSED) != NULL) {
+        nl_run_name_flags(s->error.text);
+        snprintf(s->error.next, sizeof s->error.next, "%s", NL_WAIT_PAUSE_HINT);
+    }
     if (error->code != NL_RPC_ALREADY_EXISTS || !again || !request_existing_task(s)) {
-        finish_submit(s, error, message);
+        finish_submit(s, &s->error, message);
     }
 }
 
@@ -185,4 +191,18 @@ int nl_run_submit_plan(struct nl_client *client, Nodelink__V1__SubmitTaskRequest
                         .replay = nl_run_can_replay(plan->options) ? ret_replay : NULL,
                         .done = done,
                         .user = user});
+}
+
+// ---- docker run --detach -------------------------------------------------------------
+
+bool nl_run_awaits_container(const struct nl_run_plan *plan) {
+    return plan->options->detach && plan->spec.docker != NULL &&
+           plan->spec.docker->operation_case == NODELINK__V1__DOCKER_OPERATION__OPERATION_RUN;
+}
+
+bool nl_run_container_started(const Nodelink__V1__Task *task) {
+    if (task != NULL && task->has_result) {
+        return task->result->kind == NODELINK__V1__TASK_RESULT__KIND__EXITED;
+    }
+    return task != NULL && task->state == NODELINK__V1__TASK_STATE__TASK_RUNNING;
 }

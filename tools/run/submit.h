@@ -21,4 +21,9 @@ int nl_run_submit_plan(struct nl_client *client, Nodelink__V1__SubmitTaskRequest
                        const struct nl_run_plan *plan, struct nl_run_replay *ret_replay,
                        nl_client_cb done, void *user);
 
+// Returns whether --detach first waits for the start of a container, as Docker does.
+bool nl_run_awaits_container(const struct nl_run_plan *plan);
+// Returns whether the container of the task has started. It may have ended since. NULL is allowed.
+bool nl_run_container_started(const Nodelink__V1__Task *task);
+
 #endif

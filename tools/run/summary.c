@@ -223,6 +223,18 @@ static void summarize_unfinished(const struct nl_run_many *m) {
     }
 }
 
+static bool lacks_only_output(const struct nl_run_job *job) {
+    return job->done && strcmp(job->verdict.outcome, "incomplete") == 0;
+}
+
+static void print_incomplete(const struct nl_run_many *m) {
+    char *names = nl_run_many_fold(m, lacks_only_output);
+    if (names != NULL && names[0] != '\0') {
+        fprintf(stderr, "The command succeeded on %s, but its output is incomplete.\n", names);
+    }
+    free(names);
+}
+
 void nl_run_many_table(const struct nl_run_many *m) {
     static const char *const TITLES[] = {"AGENT", "STATE", "EXIT", "TIME", "TASK", "NOTE", NULL};
     struct nl_table table;
@@ -255,6 +267,7 @@ void nl_run_many_table(const struct nl_run_many *m) {
         fprintf(stderr, "%zu of %zu %s\n", m->done - m->failed - m->unused, m->n - m->unused,
                 is_detached(m) ? "submitted" : "succeeded");
     }
+    print_incomplete(m);
     nl_run_replay_summarize(m);
     char text_of_run[1024];
     if (m->roll != NULL && nl_run_roll_verdict(m->roll, text_of_run, sizeof text_of_run) != NULL) {

@@ -84,9 +84,9 @@ struct session {
     uint64_t offset[NL_N_STREAMS];
     struct nl_buf unprinted[NL_N_STREAMS];  // for JSON: the bytes just before `offset`
     uint32_t attempt;                       // the one asked for; 0: none
-    bool reader_gone, damaged, over;
-    bool secret_missing;  // output is missing because of a secret in it
-    bool lost;  // the output could not be read, although it may exist and the user may read it
+    bool reader_gone, over;
+    bool incomplete;  // part of the requested output is missing, withheld or damaged
+    bool has_range;   // a gap has a known size, so later output may be available
     int exit_code;
 };
 
@@ -169,7 +169,7 @@ static void on_output(void *user, enum nl_stream stream, const uint8_t *data, si
     s->offset[stream] += len;
     if (!nl_output_is_text(s->cli)) {
         if (nl_buf_append(&s->unprinted[stream], data, len) != NL_OK) {
-            s->damaged = true;
+            s->incomplete = true;
         }
         print_pieces(s, stream, false);
     } else if (s->agent != NULL) {
@@ -183,8 +183,8 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
                    const char *reason) {
     struct session *s = user;
     print_pieces(s, stream, true);
-    s->damaged = s->damaged || nl_gap_is_damage(reason);
-    s->secret_missing = s->secret_missing || nl_gap_is_about_secret(reason);
+    s->incomplete = true;
+    s->has_range = s->has_range || to > from;
     s->offset[stream] = to;
     if (!nl_output_is_text(s->cli)) {
         json_t *up_to = to > from ? json_integer((json_int_t)to) : NULL;  // NULL: left out
@@ -256,11 +256,12 @@ static void end(struct session *s, const struct nl_client_error *error,
         // A task that we have seen may have run, even if a restore or pruning has removed it.
         s->exit_code = no_task && task == NULL ? NL_EXIT_CLUSTER : NL_EXIT_UNKNOWN;
         s->exit_code = s->follow ? s->exit_code : NL_EXIT_FAILED;
-        s->lost = !no_task && !denied;
-        if (!s->lost && task == NULL && s->agent == NULL) {
+        bool lost = !no_task && !denied;
+        s->incomplete = true;
+        if (!lost && task == NULL && s->agent == NULL) {
             s->missing = true;
             s->error = *error;
-        } else if (s->follow && s->lost && error->code != NL_RPC_UNAUTHENTICATED) {
+        } else if (s->follow && lost && error->code != NL_RPC_UNAUTHENTICATED) {
             explain_unknown(s, error, task);
         } else if (s->follow && no_task && task != NULL) {
             report_removed(s->cli, "task", s->id, error->text);
@@ -273,8 +274,14 @@ static void end(struct session *s, const struct nl_client_error *error,
     // An attempt that was not the last has no say in how the task ends.
     bool earlier = s->attempt != 0 && task != NULL && task->attempt != s->attempt;
     s->exit_code = s->follow && !earlier ? verdict.exit_code : NL_EXIT_OK;
-    if ((s->damaged || (s->secret_missing && !s->follow)) && s->exit_code == NL_EXIT_OK) {
+    if (s->incomplete && s->exit_code == NL_EXIT_OK) {
         s->exit_code = NL_EXIT_FAILED;
+    }
+    if (s->has_range) {
+        nl_output_note(s->cli,
+                       "nodelink: the output of task %s is incomplete; to read only its last "
+                       "lines, use --tail\n",
+                       s->id);
     }
     if (!nl_output_is_text(s->cli) && task != NULL) {
         json_t *last = nl_json_task(task, NULL);
@@ -345,9 +352,10 @@ struct reader {
     const struct nl_cli *cli;
     const struct options *options;
     struct nl_client *client;
-    uint64_t lines;  // of --tail
-    int exit_code;   // of a run: NL_EXIT_OK until a task's output can't be read or written
-    json_t *seen;    // of a run: the ids of the tasks that were printed, as keys
+    uint64_t lines;    // of --tail
+    int exit_code;     // of a run: NL_EXIT_OK until a task's output can't be read or written
+    size_t succeeded;  // of a run: its hosts that have succeeded
+    json_t *seen;      // of a run: the ids of the tasks that were printed, as keys
 };
 
 static void read_task(const struct reader *r, struct session *s) {
@@ -388,7 +396,7 @@ static void read_task_of_run(struct reader *r, const char *run_id, const Nodelin
     // With -f, the task's own result does not count: a run can succeed although a task has failed.
     if (s.reader_gone) {
         r->exit_code = NL_EXIT_UNREAD;
-    } else if (s.lost || s.damaged || (!s.follow && s.exit_code != NL_EXIT_OK)) {
+    } else if (s.incomplete) {
         r->exit_code = NL_EXIT_FAILED;
     }
 }
@@ -453,6 +461,8 @@ static int follow_run(struct reader *r, const struct session *task, enum nl_run_
             return NL_EXIT_UNKNOWN;
         }
         *ret = nl_run_verdict(reply->run);
+        const size_t mark = NODELINK__V1__RUN_MARK__RUN_SUCCEEDED;
+        r->succeeded = reply->run->n_counts > mark ? reply->run->counts[mark] : 0;
         bool reused = nl_id_is_reused(created_ms, reply->run->created_ms);
         created_ms = reply->run->created_ms;
         nl_rpc_message_free(&reply->base);
@@ -475,12 +485,18 @@ static int read_run(struct reader *r, const struct session *task) {
     enum nl_run_verdict verdict = NL_VERDICT_NONE;
     r->seen = json_object();
     int rc = follow_run(r, task, &verdict);
-    bool has_tasks = json_object_size(r->seen) > 0;
+    size_t printed = json_object_size(r->seen);
+    bool has_tasks = printed > 0;
     json_decref(r->seen);
     if (rc != NL_EXIT_OK) {
         return rc;
     }
-    if (!has_tasks) {
+    if (printed < r->succeeded && r->exit_code != NL_EXIT_UNREAD) {
+        r->exit_code = nl_cli_error(r->cli, "NOT_FOUND", NULL,
+                                    "the output of run %s is incomplete: some of its tasks have "
+                                    "expired or are hidden from you; see nodelink run show %s",
+                                    task->id, task->id);
+    } else if (!has_tasks) {
         nl_output_note(r->cli, "nodelink: run %s has no tasks to show; see nodelink run show %s\n",
                        task->id, task->id);
     }
@@ -595,10 +611,10 @@ const struct nl_command NL_CMD_TASK_LOGS = {
         "longer available, a note on stderr gives the missing range. A byte offset, as in "
         "--from, refers to the same position whichever node you ask.\n"
         "\n"
-        "Without -f, the exit code is 0 if the output could be read, and 1 if it could not be read "
-        "or is damaged. With -f and a task, the exit codes are those of 'nodelink run' on one "
-        "agent. With -f and a run, the exit code is 0 if the run succeeded on every agent, and 1 "
-        "if it did not.\n"
+        "The exit code is 1 if any of the requested output is missing, withheld or damaged. To "
+        "request less, use --tail or --from. With -f and a task, the other exit codes are those of "
+        "'nodelink run' on one agent. With -f and a run, the exit code is also 1 if the run did "
+        "not succeed on every agent.\n"
         "\n"
         "'-o json' prints one object for each chunk of output, with the fields stream, offset and "
         "data. It then prints an object for the task. For a run, each object also has the fields "

@@ -138,11 +138,11 @@ def test_unreadable_output_does_not_replace_saved_files(shared, people, secret, 
     follow_into = ["run", "follow", run.strip(), "--output-dir"]
     people.do(*follow_into, saved)
     r = people.nl("viewer", *follow_into, saved)
-    assert r.returncode == 141 and "output of a2, so its earlier files" in r.stderr, r.stderr
+    assert r.returncode == 1 and "output of a2, so its earlier files" in r.stderr, r.stderr
     assert {p.name: p.read_text() for p in saved.iterdir()} == dict.fromkeys(
         ["a1", "a2"], secret.text + "\n")
     for _ in range(2):  # an empty file is not worth keeping
-        assert people.nl("viewer", *follow_into, tmp_path / "new").returncode == 0
+        assert people.nl("viewer", *follow_into, tmp_path / "new").returncode == 1
 
 
 def test_a_follower_gets_no_half_of_a_value(shared, people, secret, tmp_path):
@@ -175,7 +175,7 @@ def test_a_follower_gets_no_half_of_a_value(shared, people, secret, tmp_path):
         second.touch()
         end.touch()
         codes = [follower.wait(30 * SLOW) for follower in followers]
-    assert codes == [0, 0]
+    assert codes == [1, 0]
     assert seen["operator"].read_text() == f"pw={secret.text}\n"
     assert seen["viewer"].read_text() == f"pw=nodelink: task {task}: the output {WITHHELD}\n"
 
@@ -216,7 +216,7 @@ def test_a_former_administrator_stops_getting_it(people, secret, tmp_path):
         wait_for("the notice", lambda: WITHHELD in (tmp_path / "seen").read_text())
     finally:
         (tmp_path / "go").touch()
-    assert follower.wait(30 * SLOW) == 0
+    assert follower.wait(30 * SLOW) == 1
     assert (tmp_path / "seen").read_text().count(secret.text) == 1
 
 

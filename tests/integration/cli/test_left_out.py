@@ -172,20 +172,23 @@ def test_messages_are_cut_between_characters(full):
 @pytest.mark.parametrize("agents", ["a1", "a[1-2]"])
 def test_json_output_that_is_cut_is_not_complete(full, agents):
     command = "yes €€ | tr -d '\\n' | head -c 1200000"
-    result = json.loads(do(full, "run", agents, "-o", "json", "--", command).stdout)
+    result = json.loads(do(full, "run", agents, "-o", "json", "--", command, code=1).stdout)
     for task in result.get("tasks", [result]):
+        assert task["outcome"] == "incomplete"
         assert task["stdout"] == "€" * ((1 << 20) // 3)
         assert (task["stdout_truncated"], task["output_complete"]) == (True, False)
 
 
-def test_output_dir_keeps_no_earlier_file_of_a_host_that_did_not_run(full, tmp_path):
+def test_output_dir_renames_the_earlier_files_of_a_host_that_did_not_run(full, tmp_path):
     new_token(full, "a4")
     for name in ("a1", "a2", "a3@stderr", "a4", "a4@partial", "other"):
         (tmp_path / name).write_text("old")
     do(full, "run", "a1,a4", "--output-dir", tmp_path, "--", "echo new", code=1)
     do(full, "run", "a[1-3]", "--batch", 1, "--stop-after", 1, "--output-dir", tmp_path, "--",
        "echo new; false", code=1)
-    assert {p.name: p.read_text() for p in tmp_path.iterdir()} == {"a1": "new\n", "other": "old"}
+    assert {p.name: p.read_text() for p in tmp_path.iterdir()} == {
+        "a1": "new\n", "other": "old", "a2@previous": "old", "a3@stderr@previous": "old",
+        "a4@previous": "old", "a4@partial@previous": "old"}
 
 
 def test_a_stopped_rollout_reports_the_hosts_that_never_started(full, tmp_path):

@@ -546,7 +546,7 @@ def test_a_detached_container_never_waits_for_a_reader(cluster, engine, reader):
 
     def logs():
         r = cluster.nl("task", "logs", task, text=False)
-        assert r.returncode == 0 and b"are gone" in r.stderr, r.stderr
+        assert r.returncode == 1 and b"are gone" in r.stderr, r.stderr
         return r.stdout if r.stdout.endswith(WHOLE[-100:]) else None  # the engine hands it on
 
     kept = wait_for("the engine has handed on all", logs)

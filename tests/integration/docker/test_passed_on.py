@@ -208,6 +208,23 @@ def test_many_warnings_are_cut_visibly(cluster, engine):
     assert task["reason"].endswith("ä...") and task["docker_note"] == ""
 
 
+@pytest.mark.parametrize("hosts", ["a1", "a1*"])
+def test_a_detached_run_waits_for_the_start(cluster, engine, hosts):
+    args = ["docker", "run", hosts, "image", "--detach"]
+    engine.attach_error = "no room"
+    r = cluster.nl(*args)
+    assert r.returncode == (1 if hosts == "a1" else 125) and "no room" in r.stderr, r
+    engine.reset()
+    engine.ended.clear()
+    try:
+        r = cluster.nl(*args)
+        assert r.returncode == 0 and engine.started.is_set(), r
+        assert cluster.task(r.stdout.split()[-1])["state"] == "running"
+    finally:
+        engine.ended.set()
+    cluster.wait_task(r.stdout.split()[-1])
+
+
 def test_warnings_of_a_detached_container_survive_the_supervisor(cluster, engine):
     """The output resumes at the right byte although the engine's log lacks the warning."""
     engine.warnings, engine.last_output = [DISCARDED], frame(2, "last\n")

@@ -96,7 +96,7 @@ def read_checked(cluster: Cluster, task: str, whole: bytes, *flags: str) -> list
             at = event["to"]
     assert at == len(whole)
     gaps = [event for event in events if "gap" in event]
-    assert r.returncode == any("is damaged" in gap["reason"] for gap in gaps)
+    assert r.returncode == bool(gaps)
     return gaps
 
 

@@ -52,10 +52,10 @@ def check_lost(cluster, task, follower, events):
     rest = "all from byte 0 on is no longer available, and its size is unknown (the agent is lost"
     for name in cluster.names():
         r = cluster.nl("logs", task, "--addr", cluster.addr(name))
-        assert (r.stdout, r.returncode) == ("", 0)
+        assert (r.stdout, r.returncode) == ("", 1)
         assert f"stdout of task {task}: {rest}" in r.stderr, r.stderr
         r = cluster.nl("logs", "--tail", 3, task, "--addr", cluster.addr(name))
-        assert (r.stdout, r.returncode) == ("", 0) and rest in r.stderr, r.stderr
+        assert (r.stdout, r.returncode) == ("", 1) and rest in r.stderr, r.stderr
         reply = Api(cluster, name).get(f"/v1/tasks/{task}/output")
         assert reply.status == 410, reply.body
         assert b"from byte 0 on is no longer available" in reply.body, reply.body
@@ -132,10 +132,10 @@ def test_large_output_in_full_and_its_tail(kept):
     base = size - (TAIL - len("short\n"))
     for name in kept.names():
         r = kept.nl("logs", "-f", task, "--addr", kept.addr(name))
-        assert r.stdout == want[base:] and r.returncode == 0
+        assert r.stdout == want[base:] and r.returncode == 1
         assert f"bytes 0 to {base} are gone" in r.stderr and "short\n" in r.stderr
         r = kept.nl("logs", task, "--from", size - 100, "--addr", kept.addr(name))
-        assert r.stdout == want[-100:] and "gone" not in r.stderr
+        assert r.stdout == want[-100:] and "gone" not in r.stderr and r.returncode == 0
     lines = [json.loads(s) for s in kept.nl("logs", task, "-o", "json").stdout.splitlines()]
     gap = next(x for x in lines if "gap" in x)
     assert (gap["gap"], gap["from"], gap["to"]) == ("stdout", 0, base)

@@ -70,9 +70,8 @@ class Trial(contextlib.ExitStack):
         self.file.write_bytes(self.data)
         self.readers: dict[str, Reader] = {}
 
-    def client(self, *args: object, fails: bool = True) -> Reader:
-        """Starts a CLI reader. Set `fails` if this client ran the command itself: lost output must
-        then cause a failure, not just a warning."""
+    def client(self, *args: object) -> Reader:
+        """Starts a CLI reader. Lost output must cause a failure, not just a warning."""
         nodes = self.cluster.names()
         addresses = map(self.cluster.addr, self.random.sample(nodes, len(nodes)))
         process = self.enter_context(subprocess.Popen(
@@ -87,7 +86,7 @@ class Trial(contextlib.ExitStack):
         def complaint() -> str:
             errors = process.stderr.read().decode()
             assert process.wait() >= 0, f"{args} hung or crashed: {errors}"
-            return errors if process.returncode != 0 or not fails else ""
+            return errors if process.returncode != 0 else ""
 
         return Reader(process.stdout, complaint)
 
@@ -117,7 +116,7 @@ class Trial(contextlib.ExitStack):
             "run": self.client("run", "a1", "--", *cat),
             "run --private": self.client("run", "a1", "--private", "--", *cat),
             "run --all": self.client("run", "--all", "--", *cat),
-            "logs": self.client("logs", "-f", tasks[0], fails=False),
+            "logs": self.client("logs", "-f", tasks[0]),
             "ssh": self.client("ssh", "a1", *cat),
             "forward": self.client("forward", "a1", "--stdio", self.serve()),
             "cp": self.client("cp", f"a1:{self.file}", "-"),

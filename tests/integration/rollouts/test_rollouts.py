@@ -79,7 +79,7 @@ def test_a_key_names_the_task_on_each_agent_across_runs(fleet, journal, tmp_path
 
 def test_a_detached_run_queues_for_a_paused_agent(fleet, journal, pause):
     pause("a1")
-    done = fleet.nl("run", "a[1-2]", "--detach", "--", journal.command())
+    done = fleet.nl("run", "a[1-2]", "--detach", "--wait-for-agent", "1h", "--", journal.command())
     tasks = dict(line.split() for line in done.stdout.splitlines())
     assert done.returncode == 0 and fleet.task(tasks["a1"])["state"] == "pending"
     assert fleet.nl("agent", "resume", "a1").returncode == 0
@@ -315,7 +315,7 @@ def test_following_a_run_whose_tasks_were_pruned():
         wait_for("they are pruned",
                  lambda: cluster.nl("task", "show", f"{report['run']}-2").returncode != 0)
         followed = cluster.nl("run", "follow", report["run"])
-        assert followed.returncode == 0 and "2 of 2 succeeded" in followed.stderr
+        assert followed.returncode == 1 and "its output is incomplete" in followed.stderr
         assert "pruned" in followed.stderr
 
 

@@ -51,7 +51,11 @@ def test_a_host_whose_task_was_pruned_has_them_too(tmp_path):
         run = f.ends(0, "run", "--all", "--batch", "1", "--", "true")["run"]
         f.ok("run", "a1", "--", "true")
         wait_for("pruning", lambda: f.nl("task", "show", f"{run}-1").returncode != 0)
-        assert results(f.ends(0, "run", "follow", run)) == [("completed", "completed", 0)] * 2
+        pruned = results(f.ends(1, "run", "follow", run))
+        assert pruned[0] == ("incomplete", "completed", 0)
+        assert pruned[1] in (pruned[0], ("completed", "completed", 0))
+        logs = f.nl("logs", run)
+        assert logs.returncode == 1 and "tasks have expired" in logs.stderr
 
 
 def test_logs_prints_the_tasks_in_the_order_of_their_start(f):

@@ -122,8 +122,9 @@ def test_every_front_end_gives_every_user_the_same_verdict(cluster, ending):
     assert exit_code == code
     expected = {"show": verdict, "http": verdict, "http list": verdict, "follow": code,
                 "logs": min(code, 1), "failures": verdict == "failed"}
-    for user in "admin", "owner", "colleague", "watcher":
+    for user in "admin", "owner", "colleague":
         assert answers(cluster, user, run) == expected, user
+    assert answers(cluster, "watcher", run) == expected | {"logs": 1}  # who may read no output
     assert answers(cluster, "stranger", run) == {
         "show": None, "http": None, "http list": None, "follow": 1, "logs": 125, "failures": False}
     shown = do(cluster, "run", "show", run)
@@ -222,7 +223,9 @@ def pieces_of(cluster, task):
 def test_json_keeps_text_that_is_cut_inside_a_character(cluster, tmp_path, end):
     text = "\u2714" * 400000  # three bytes each, so no power of two is a boundary
     (tmp_path / "text").write_bytes(text.encode() + end)
-    result = json.loads(do(cluster, "run", "a1", "-o", "json", "--", "cat", tmp_path / "text"))
+    done = cluster.nl("run", "a1", "-o", "json", "--", "cat", tmp_path / "text")
+    result = json.loads(done.stdout)
+    assert (result["outcome"], result["exit"]) == ("incomplete", 1)
     assert result["stdout_truncated"] and result["stdout"] == text[:2**20 // 3]
     for pieces in pieces_of(cluster, result["id"]):
         assert "".join(piece.get("data", "") for piece in pieces) == text
