@@ -34,11 +34,10 @@ static enum MHD_Result on_handler_decided(struct nl_http_request *request) {
 }
 
 enum MHD_Result nl_http_body_open(struct nl_http_request *request) {
-    struct nl_http_server *server = request->server;
     request->phase = NL_HTTP_HANDLING;
     nl_http_conn_deadline(request->conn, 0);
     request->calling = true;
-    request->route->handle(request, server->options.user);
+    nl_http_call_handler(request);
     request->calling = false;
     if (request->response == NULL && request->phase == NL_HTTP_HANDLING) {
         request->undecided = true;

@@ -51,6 +51,8 @@ struct nl_http_options {
     // Called when the headers are there, before a body is read. False: it has answered, or later
     // (with a reference of its own) answers or calls nl_http_admit. Or NULL.
     bool (*authorize)(struct nl_http_request *request, void *user);
+    // Called just before a route's handler. Returns false after refusing the request. Or NULL.
+    bool (*validate)(struct nl_http_request *request, void *user);
     // Each answer, for counters: the route's pattern (NULL: none matched) and the status. Or NULL.
     void (*on_reply)(void *user, const char *pattern, unsigned status);
     uint32_t connections_max;   // 0: 4096; further ones wait to be accepted
@@ -109,6 +111,10 @@ const char *nl_http_request_query(const struct nl_http_request *request, const c
 // The n-th of all; false: no more.
 bool nl_http_request_query_at(const struct nl_http_request *request, size_t n, const char **ret_key,
                               const char **ret_value);
+// Whether the n-th parameter is a bare name, as in ?dry-run. Its value is then "".
+bool nl_http_request_query_is_bare(const struct nl_http_request *request, size_t n);
+// Appends a copy of a parameter. Returns NL_EINVAL if there are too many, or NL_ENOMEM.
+int nl_http_request_add_query(struct nl_http_request *request, const char *key, const char *value);
 // NULL: absent, or the connection is gone.
 const char *nl_http_request_header(const struct nl_http_request *request, const char *name);
 // The values of all headers with this name, joined with commas. Owned. NULL if there is none or

@@ -17,6 +17,7 @@ enum { NL_HTTP_PARAMS_MAX = 4, NL_HTTP_QUERY_MAX = 64 };
 
 struct nl_http_pair {
     char *key, *value;  // owned
+    bool bare;          // a query parameter without "="
 };
 
 // %XX decoded in place. false: malformed, a NUL, or not UTF-8.
@@ -180,7 +181,8 @@ enum MHD_Result nl_http_on_access(void *cls, struct MHD_Connection *connection, 
                                   size_t *upload_size, void **con_cls);
 void nl_http_on_completed(void *cls, struct MHD_Connection *connection, void **con_cls,
                           enum MHD_RequestTerminationCode code);
-void nl_http_wake(struct nl_http_request *request);  // resumes if suspended
+void nl_http_wake(struct nl_http_request *request);          // resumes if suspended
+void nl_http_call_handler(struct nl_http_request *request);  // unless `validate` refuses
 void nl_http_suspend(struct nl_http_request *request);
 enum MHD_Result nl_http_queue_answer(struct nl_http_request *request);
 // Takes the response as the request's answer.

@@ -95,19 +95,21 @@ void nl_http_on_completed(void *cls, struct MHD_Connection *connection, void **c
 
 // ---- what is asked for -----------------------------------------------------
 
+int nl_http_request_add_query(struct nl_http_request *request, const char *key, const char *value) {
+    if (request->n_query == NL_HTTP_QUERY_MAX) {
+        return NL_EINVAL;
+    }
+    struct nl_http_pair *pair = &request->query[request->n_query++];
+    *pair = (struct nl_http_pair){strdup(key), strdup(value != NULL ? value : ""), value == NULL};
+    return pair->key != NULL && pair->value != NULL ? NL_OK : NL_ENOMEM;
+}
+
 static enum MHD_Result add_query(void *cls, enum MHD_ValueKind kind, const char *key,
                                  const char *value) {
     struct nl_http_request *request = cls;
-    (void)kind;
-    if (request->n_query == NL_HTTP_QUERY_MAX) {
-        request->query_bad = true;
-        return MHD_NO;
-    }
     struct nl_http_pair *pair = &request->query[request->n_query];
-    pair->key = strdup(key);
-    pair->value = strdup(value != NULL ? value : "");
-    request->n_query++;
-    if (pair->key == NULL || pair->value == NULL || !nl_http_decode(pair->key) ||
+    (void)kind;
+    if (nl_http_request_add_query(request, key, value) != NL_OK || !nl_http_decode(pair->key) ||
         !nl_http_decode(pair->value)) {
         request->query_bad = true;
         return MHD_NO;
@@ -120,8 +122,8 @@ static void refuse_method(struct nl_http_request *request) {
     if (strcmp(request->method, "OPTIONS") == 0) {
         nl_http_set_header(request, "Access-Control-Allow-Methods", request->match.allow);
         nl_http_set_header(request, "Access-Control-Allow-Headers",
-                           "Authorization, Content-Type, Last-Event-ID, X-Request-Id, traceparent, "
-                           "tracestate");
+                           "Authorization, Content-Type, Idempotency-Key, Last-Event-ID, "
+                           "X-Request-Id, traceparent, tracestate");
         nl_http_set_header(request, "Access-Control-Max-Age", "600");
         nl_http_reply(request, MHD_HTTP_NO_CONTENT, NULL, "", 0);
     } else {
@@ -325,6 +327,13 @@ static enum MHD_Result take_body(struct nl_http_request *request, const char *da
     return nl_buf_append(&request->body, data, len) == NL_OK ? MHD_YES : MHD_NO;
 }
 
+void nl_http_call_handler(struct nl_http_request *request) {
+    const struct nl_http_options *o = &request->server->options;
+    if (o->validate == NULL || o->validate(request, o->user)) {
+        request->route->handle(request, o->user);
+    }
+}
+
 static enum MHD_Result handle(struct nl_http_request *request) {
     struct nl_http_server *server = request->server;
     request->phase = NL_HTTP_HANDLING;
@@ -339,7 +348,7 @@ static enum MHD_Result handle(struct nl_http_request *request) {
     } else if (server->stopping) {
         refuse_stopping(request);
     } else {
-        request->route->handle(request, server->options.user);
+        nl_http_call_handler(request);
     }
     request->calling = false;
     if (request->response != NULL) {
@@ -550,6 +559,10 @@ bool nl_http_request_query_at(const struct nl_http_request *request, size_t n, c
     *ret_key = request->query[n].key;
     *ret_value = request->query[n].value;
     return true;
+}
+
+bool nl_http_request_query_is_bare(const struct nl_http_request *request, size_t n) {
+    return n < request->n_query && request->query[n].bare;
 }
 
 const char *nl_http_request_header(const struct nl_http_request *request, const char *name) {

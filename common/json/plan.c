@@ -96,7 +96,10 @@ static int parse_plan_field(Plan *plan, const Field *field, json_t *value, char 
         return rv == NL_EINVAL ? nl_json_refuse(error_text, error_size, "%s: %s", key, why) : rv;
     }
     if (field->kind != NL_PLAN_HOSTS) {
-        return nl_json_take(&plan->base, nl_plan_member(field), key, value, error_text, error_size);
+        int rv = nl_json_refuse_empty(key, value, error_text, error_size);
+        return rv == NL_OK ? nl_json_take(&plan->base, nl_plan_member(field), key, value,
+                                          error_text, error_size)
+                           : rv;
     }
     if (place == &plan->batches) {
         return parse_batches(plan, value, error_text, error_size);

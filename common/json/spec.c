@@ -96,6 +96,26 @@ static bool is_script(const Spec *spec) {
 
 // ---- from JSON ---------------------------------------------------------------
 
+int nl_json_refuse_empty(const char *key, json_t *value, char *error_text, size_t error_size) {
+    // The values of labels and parameters have their own rules. With argv, `cmd` is only displayed.
+    static const char *const EXEMPT[] = {"labels", "parameters", "cmd", NULL};
+    const char *name;
+    json_t *member;
+    if (nl_text_is_listed(key, EXEMPT)) {
+        return NL_OK;
+    }
+    if (json_is_string(value) && json_string_length(value) == 0) {
+        return nl_json_refuse(error_text, error_size, "%.64s is empty; give a value, or omit it",
+                              key);
+    }
+    json_object_foreach(value, name, member) {
+        if (nl_json_refuse_empty(name, member, error_text, error_size) != NL_OK) {
+            return NL_EINVAL;
+        }
+    }
+    return NL_OK;
+}
+
 static int parse_spec_field(Spec *spec, enum nl_spec_kind kind, json_t *object, const char *key,
                             char *error_text, size_t error_size) {
     if (kind != NL_SPEC_SUBMIT && strcmp(key, "script") == 0) {
@@ -120,6 +140,9 @@ int nl_json_spec_take(json_t *object, enum nl_spec_kind kind, Spec **ret, char *
     }
     if (!json_is_object(object)) {
         return nl_json_refuse(error_text, error_size, "an object is needed");
+    }
+    if (nl_json_refuse_empty("", object, error_text, error_size) != NL_OK) {
+        return NL_EINVAL;
     }
     json_object_foreach(object, key, value) {
         int rv = parse_spec_field(*ret, kind, object, key, error_text, error_size);

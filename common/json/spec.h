@@ -15,6 +15,10 @@ enum nl_spec_kind {
     NL_SPEC_OF_JOB,  // without an agent, a job, a terminal, a container and fixed deadlines
 };
 
+// Returns NL_EINVAL with a message if the field is an empty string, or an object that contains one.
+// An unset variable would otherwise select the default, such as the agent's user or no lock.
+int nl_json_refuse_empty(const char *key, json_t *value, char *error_text, size_t error_size);
+
 // Parses a spec. *ret is set even on failure; unless it is NULL, free it with
 // protobuf_c_message_free_unpacked(m, NULL). Returns NL_EINVAL with a message, or NL_ENOMEM.
 int nl_json_spec_take(json_t *object, enum nl_spec_kind kind, Nodelink__V1__TaskSpec **ret,

@@ -65,6 +65,7 @@ void nl_http_nodes_add(struct nl_http_request *request, void *user);
 void nl_http_nodes_move(struct nl_http_request *request, void *user);
 void nl_http_nodes_remove(struct nl_http_request *request, void *user);
 void nl_http_nodes_lead(struct nl_http_request *request, void *user);
+// jobs.c
 void nl_http_jobs_run(struct nl_http_request *request, void *user);
 // fetch.c, put.c
 void nl_http_files_get(struct nl_http_request *request, void *user);

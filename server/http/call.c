@@ -17,6 +17,7 @@
 #include "common/proto/temporary.h"
 #include "server/auth/auth.h"
 #include "server/http/spec.h"
+#include "server/http/validate.h"
 
 enum { CALL_TIMEOUT_MS = 15000, TEXT_MAX = 1024 };
 
@@ -127,6 +128,29 @@ bool nl_http_taken(struct nl_http_request *request, int result, const char *why)
     return result == NL_OK;
 }
 
+json_t *nl_http_take_fields(struct nl_http_request *request) {
+    char why[256] = "";
+    size_t len = 0;
+    const char *text = nl_http_request_body(request, &len);
+    json_t *body = nl_http_fields_parse(text, len, why, sizeof why);
+    if (body == NULL) {
+        nl_http_refuse(request, "%s", why);
+    }
+    return body;
+}
+
+bool nl_http_take_id(struct nl_http_request *request, json_t *body) {
+    const char *id = nl_http_request_query(request, "id");
+    if (id != NULL && json_object_get(body, "id") != NULL) {
+        nl_http_refuse(request,
+                       "the field id cannot be combined with Idempotency-Key or the parameter id; "
+                       "send only one of them");
+        return false;
+    }
+    bool ok = id == NULL || json_object_set_new(body, "id", json_string(id)) == 0;
+    return nl_http_taken(request, ok ? NL_OK : NL_ENOMEM, "");
+}
+
 // ---- whose it is -----------------------------------------------------------
 
 const char *nl_http_token(struct nl_http_request *request) {
@@ -224,8 +248,12 @@ int nl_http_start_page(struct nl_http_request *request, struct nl_server *server
                                            .peer = nl_http_request_peer(request),
                                            .timeout_ms = CALL_TIMEOUT_MS};
     ProtobufCMessage *copy = nl_message_clone(message);
-    int rv = copy != NULL ? nl_rpc_local_start(server->rpc, &options, copy, events, user, ret)
-                          : NL_ENOMEM;
+    int rv = copy != NULL ? nl_http_add_no_warn(request, copy) : NL_ENOMEM;
+    if (rv == NL_OK) {
+        rv = nl_rpc_local_start(server->rpc, &options, copy, events, user, ret);
+    } else {
+        nl_rpc_message_free(copy);
+    }
     free(trace);
     free(state);
     nl_free_secret(bearer);
@@ -304,7 +332,7 @@ void nl_http_call_with_body(struct nl_http_request *request, struct nl_server *s
         nl_http_no_memory(request);
         return;
     }
-    json_t *body = nl_http_body_parse(text, len, why, sizeof why);
+    json_t *body = nl_http_fields_parse(text, len, why, sizeof why);
     int rv = NL_EINVAL;
     if (body != NULL) {
         rv = parse_body_fields(message, body, call->keys, why, sizeof why);

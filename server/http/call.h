@@ -86,6 +86,10 @@ void nl_http_refuse(struct nl_http_request *request, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
 // What came of reading the body: NL_OK, NL_EINVAL with `why`, NL_ENOMEM. False: it is refused.
 bool nl_http_taken(struct nl_http_request *request, int result, const char *why);
+// Applies nl_http_fields_parse to the body. Returns NULL after refusing the request.
+json_t *nl_http_take_fields(struct nl_http_request *request);
+// Copies the parameter `id` into the body. Returns false after refusing the request.
+bool nl_http_take_id(struct nl_http_request *request, json_t *body);
 void nl_http_set_number(struct nl_http_request *request, const char *name, uint64_t value);
 // A callback for json_dump_callback, whose `text` is a struct nl_buf.
 int nl_http_append_json(const char *data, size_t len, void *text);

@@ -8,7 +8,6 @@
 #include "server/http/api.h"
 #include "server/http/call.h"
 #include "server/http/list.h"
-#include "server/http/spec.h"
 #include "server/node/survey.h"
 
 static void render_node_list(struct nl_http_request *request, const ProtobufCMessage *message) {
@@ -106,12 +105,8 @@ static void call_change_node(struct nl_http_request *request, struct nl_server *
 static bool parse_node_body(struct nl_http_request *request, bool adds,
                             Nodelink__V1__ChangeNodeRequest *m, json_t **ret_body) {
     json_error_t error;
-    size_t len = 0;
-    const char *text = nl_http_request_body(request, &len);
-    char why[200];
-    *ret_body = nl_http_body_parse(text, len, why, sizeof why);
+    *ret_body = nl_http_take_fields(request);
     if (*ret_body == NULL) {
-        nl_http_refuse(request, "%s", why);
         return false;
     }
     int rv = adds ? json_unpack_ex(*ret_body, &error, JSON_STRICT, "{s:s, s:s, s:s, s?s}", "name",

@@ -58,6 +58,7 @@ static void add_definition_fields(json_t *schemas) {
     json_t *plan = json_object();
     nl_json_plan_schema(plan, true);
     json_object_update_missing(schema_properties(json_object_get(schemas, "RunPlan")), plan);
+    json_object_update_missing(schema_properties(json_object_get(schemas, "JobRunRequest")), plan);
     nl_json_plan_schema(plan, false);
     json_object_update_missing(schema_properties(json_object_get(schemas, "RunRequest")), plan);
     json_decref(plan);

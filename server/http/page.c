@@ -13,6 +13,7 @@
 #include "common/base/json_text.h"
 #include "server/base/parts.h"
 #include "server/http/call.h"
+#include "server/http/query.h"
 
 enum { GZIP_WINDOW = 15 + 16 };  // zlib: write a gzip header
 
@@ -187,7 +188,9 @@ static void send_asset(struct nl_http_request *request, struct asset *asset) {
 
 void nl_http_xterm(struct nl_http_request *request, void *user) {
     (void)user;
-    send_asset(request, &xterm);
+    if (nl_http_query(request, NULL)) {
+        send_asset(request, &xterm);
+    }
 }
 
 void nl_http_page(struct nl_http_request *request, void *user) {

@@ -7,6 +7,7 @@
 #include "common/config/value.h"
 #include "common/selector/selector.h"
 #include "server/http/call.h"
+#include "server/http/validate.h"
 
 static const struct nl_query *find_param(const struct nl_query *params, const char *name) {
     for (; params != NULL && params->name != NULL; params++) {
@@ -47,9 +48,18 @@ static bool store_number(struct nl_http_request *request, const struct nl_query 
     return true;
 }
 
-static bool store(struct nl_http_request *request, const struct nl_query *param, const char *text) {
-    if (text[0] == '\0' && param->if_empty != NULL) {
-        nl_http_refuse(request, "%s is empty; %s", param->name, param->if_empty);
+// An empty position is the start, so that a loop needs no special case for its first request.
+static bool may_be_empty(const struct nl_query *param, bool bare) {
+    bool is_bool = param->type == NL_QUERY_BOOL || param->type == NL_QUERY_PROTOBUF_BOOL;
+    return (is_bool && bare) || strcmp(param->name, "page") == 0 ||
+           strcmp(param->name, "cursor") == 0;
+}
+
+static bool store(struct nl_http_request *request, const struct nl_query *param, const char *text,
+                  bool bare) {
+    if (text[0] == '\0' && !may_be_empty(param, bare)) {
+        nl_http_refuse(request, "%s is empty; %s", param->name,
+                       param->if_empty != NULL ? param->if_empty : "give a value, or omit it");
         return false;
     }
     switch (param->type) {
@@ -70,7 +80,11 @@ static bool store(struct nl_http_request *request, const struct nl_query *param,
 bool nl_http_query_both(struct nl_http_request *request, const struct nl_query *params,
                         const struct nl_query *more) {
     const char *name, *text;
+    bool takes_no_warn = (nl_http_request_flags(request) & NL_HTTP_NO_WARN) != 0;
     for (size_t i = 0; nl_http_request_query_at(request, i, &name, &text); i++) {
+        if (takes_no_warn && strcmp(name, "no-warn") == 0) {
+            continue;  // see validate.h
+        }
         const struct nl_query *param = find_param(params, name);
         size_t rest = i + 1;
         if (param == NULL && (param = find_param(more, name)) == NULL) {
@@ -81,7 +95,7 @@ bool nl_http_query_both(struct nl_http_request *request, const struct nl_query *
             nl_http_refuse(request, "%s: the parameter is given twice", name);
             return false;
         }
-        if (!store(request, param, text)) {
+        if (!store(request, param, text, nl_http_request_query_is_bare(request, i))) {
             return false;
         }
     }

@@ -3,8 +3,8 @@
 //     const struct nl_query params[] = {NL_QUERY("limit", &m.limit), {0}};
 //     if (nl_http_query(request, params)) { ... }
 //
-// An empty value means true for a boolean, and is refused for a number. The functions that return
-// bool send an error response before they return false. Loop thread.
+// Empty values are refused. A boolean without "=" is true. The functions that return bool send an
+// error response before they return false. Loop thread.
 #ifndef NODELINK_SERVER_HTTP_QUERY_H
 #define NODELINK_SERVER_HTTP_QUERY_H
 
@@ -27,7 +27,7 @@ struct nl_query {
     const char *name;  // NULL ends the table
     enum nl_query_type type;
     void *value;           // keeps its contents if the parameter is absent
-    const char *if_empty;  // the advice with which an empty value is refused; or NULL
+    const char *if_empty;  // replaces the usual advice for an empty value; or NULL
 };
 
 // clang-format off

@@ -394,29 +394,36 @@ static void call_create_run(struct nl_http_request *request, struct nl_server *s
     }
 }
 
-void nl_http_runs_begin(struct nl_http_request *request, void *user) {
+void nl_http_create_run(struct nl_http_request *request, struct nl_server *server, json_t *body) {
     static const char *const fields[][2] = {
         {"id", "run_id"}, {"selection", "selection"}, {NULL, NULL}};
     char why[512];
-    size_t len = 0;
-    const char *text = nl_http_request_body(request, &len);
     Nodelink__V1__CreateRunRequest *m =
         (void *)nl_message_new(&nodelink__v1__create_run_request__descriptor);
     if (m == NULL) {
         nl_http_no_memory(request);
         return;
     }
-    const struct nl_plan_body body = {&m->base, fields, &m->plan};
+    const struct nl_plan_body layout = {&m->base, fields, &m->plan};
     const struct nl_query params[] = {NL_QUERY("dry-run", &m->dry_run),
                                       NL_QUERY("strict", &m->strict),
                                       NL_QUERY_IF_PLAN(&m->if_plan),
+                                      NL_QUERY_OTHER("id"),
                                       {0}};
-    if (nl_http_query(request, params) &&
-        nl_http_taken(request, nl_http_plan_parse(text, len, &body, why, sizeof why), why)) {
-        call_create_run(request, user, m);
+    if (nl_http_query(request, params) && nl_http_take_id(request, body) &&
+        nl_http_taken(request, nl_http_plan_parse(body, &layout, why, sizeof why), why)) {
+        call_create_run(request, server, m);
     }
     m->if_plan = nl_message_text(NULL);  // it belongs to the request
     protobuf_c_message_free_unpacked(&m->base, NULL);
+}
+
+void nl_http_runs_begin(struct nl_http_request *request, void *user) {
+    json_t *body = nl_http_take_fields(request);
+    if (body != NULL) {
+        nl_http_create_run(request, user, body);
+    }
+    json_decref(body);
 }
 
 // ---- retry -------------------------------------------------------------------

@@ -34,6 +34,15 @@ json_t *nl_http_body_parse(const char *text, size_t len, char *error_text, size_
     return NULL;
 }
 
+json_t *nl_http_fields_parse(const char *text, size_t len, char *error_text, size_t error_size) {
+    json_t *body = nl_http_body_parse(text, len, error_text, error_size);
+    if (body != NULL && nl_json_refuse_empty("", body, error_text, error_size) != NL_OK) {
+        json_decref(body);
+        return NULL;
+    }
+    return body;
+}
+
 // Fills in the request from the body, which holds "id" and the fields of a task spec.
 static int parse_submit_body(Nodelink__V1__SubmitTaskRequest *request, json_t *body,
                              char *error_text, size_t error_size) {
@@ -47,20 +56,14 @@ static int parse_submit_body(Nodelink__V1__SubmitTaskRequest *request, json_t *b
                : rv;
 }
 
-int nl_http_spec_parse(const char *text, size_t len, Nodelink__V1__SubmitTaskRequest **ret,
-                       char *error_text, size_t error_size) {
-    *ret = NULL;
-    json_t *body = nl_http_body_parse(text, len, error_text, error_size);
-    if (body == NULL) {
-        return NL_EINVAL;
-    }
+int nl_http_spec_parse(json_t *body, Nodelink__V1__SubmitTaskRequest **ret, char *error_text,
+                       size_t error_size) {
     Nodelink__V1__SubmitTaskRequest *request = (void *)nl_message_new(SUBMIT);
     int rv = request != NULL ? parse_submit_body(request, body, error_text, error_size) : NL_ENOMEM;
     if (rv != NL_OK && request != NULL) {
         protobuf_c_message_free_unpacked(&request->base, NULL);
     }
     *ret = rv == NL_OK ? request : NULL;
-    json_decref(body);
     return rv;
 }
 
@@ -85,13 +88,10 @@ static int parse_body_field(const struct nl_plan_body *body, const char *key, js
     return nl_json_plan_take(*body->ret_plan, key, value, error_text, error_size);
 }
 
-int nl_http_plan_parse(const char *text, size_t len, const struct nl_plan_body *body,
-                       char *error_text, size_t error_size) {
+int nl_http_plan_parse(json_t *object, const struct nl_plan_body *body, char *error_text,
+                       size_t error_size) {
     const char *key;
-    json_t *value, *object = nl_http_body_parse(text, len, error_text, error_size);
-    if (object == NULL) {
-        return NL_EINVAL;
-    }
+    json_t *value;
     *body->ret_plan = (void *)nl_message_new(&nodelink__v1__run_plan__descriptor);
     int rv = *body->ret_plan != NULL ? NL_OK : NL_ENOMEM;
     json_object_foreach(object, key, value) {
@@ -100,6 +100,5 @@ int nl_http_plan_parse(const char *text, size_t len, const struct nl_plan_body *
     if (rv == NL_OK && (*body->ret_plan)->spec == NULL) {
         rv = nl_json_refuse(error_text, error_size, "spec: the command to run is missing");
     }
-    json_decref(object);
     return rv;
 }

@@ -433,6 +433,11 @@ static void task_free(struct nl_sse_sub *base) {
 void nl_http_task_events(struct nl_http_request *request, void *user) {
     static const struct nl_sse_kind kind = {
         .ready = ready, .writable = writable, .keep_up = keep_up, .free = task_free};
+    if (nl_http_request_query(request, "watch") != NULL &&
+        nl_http_request_query(request, "writer") == NULL) {
+        nl_http_refuse(request, "watch requires the parameter writer");
+        return;
+    }
     struct task_sub *sub = calloc(1, sizeof *sub);
     if (sub == NULL) {
         nl_http_no_memory(request);
@@ -440,9 +445,7 @@ void nl_http_task_events(struct nl_http_request *request, void *user) {
     }
     sub->reader = (struct nl_feed_reader){
         .at = &sub->base.at.output, .on_piece = on_piece, .on_task = on_task, .on_end = on_end};
-    struct nl_query params[] = {NL_QUERY("watch", &sub->watches), NL_QUERY_OTHER("writer"), {0}};
-    if (nl_http_request_query(request, "writer") == NULL) {
-        params[0].type = NL_QUERY_UNPARSED;  // `watch` applies only to a writer
-    }
+    const struct nl_query params[] = {
+        NL_QUERY("watch", &sub->watches), NL_QUERY_OTHER("writer"), {0}};
     nl_sse_start(&sub->base, user, request, &kind, params);
 }

@@ -35,36 +35,13 @@ void nl_http_submitted(struct nl_http_request *request, const ProtobufCMessage *
     nl_http_reply_json(request, reply->existed ? 200 : 201, reply->header, object);
 }
 
-// Errors are as for nl_http_spec_parse.
-static int set_job(Nodelink__V1__TaskSpec *spec, const char *job, char *error, size_t error_size) {
-    if (spec->job != protobuf_c_empty_string) {
-        snprintf(error, error_size, "job: the path already names the job; remove this field");
-        return NL_EINVAL;
-    }
-    char *name = strdup(job);
-    if (name == NULL) {
-        return NL_ENOMEM;
-    }
-    spec->job = name;
-    return NL_OK;
-}
-
-// With `job`, the body has `parameters` instead of a command.
-static void submit(struct nl_http_request *request, struct nl_server *server, const char *job) {
+void nl_http_submit_task(struct nl_http_request *request, struct nl_server *server, json_t *body) {
     Nodelink__V1__SubmitTaskRequest *m = NULL;
     bool strict = false;
-    const struct nl_query params[] = {NL_QUERY("strict", &strict), {0}};
+    const struct nl_query params[] = {NL_QUERY("strict", &strict), NL_QUERY_OTHER("id"), {0}};
     char error[256];
-    size_t len = 0;
-    const char *body = nl_http_request_body(request, &len);
-    if (!nl_http_query(request, params)) {
-        return;
-    }
-    int rv = nl_http_spec_parse(body, len, &m, error, sizeof error);
-    if (rv == NL_OK && job != NULL) {
-        rv = set_job(m->spec, job, error, sizeof error);
-    }
-    if (nl_http_taken(request, rv, error)) {
+    if (nl_http_query(request, params) && nl_http_take_id(request, body) &&
+        nl_http_taken(request, nl_http_spec_parse(body, &m, error, sizeof error), error)) {
         m->strict = strict;
         nl_http_call(request, server, "SubmitTask", &m->base, nl_http_submitted);
     }
@@ -72,11 +49,11 @@ static void submit(struct nl_http_request *request, struct nl_server *server, co
 }
 
 void nl_http_tasks_submit(struct nl_http_request *request, void *user) {
-    submit(request, user, NULL);
-}
-
-void nl_http_jobs_run(struct nl_http_request *request, void *user) {
-    submit(request, user, nl_http_request_param(request, 0));
+    json_t *body = nl_http_take_fields(request);
+    if (body != NULL) {
+        nl_http_submit_task(request, user, body);
+    }
+    json_decref(body);
 }
 
 // ---- list ------------------------------------------------------------------

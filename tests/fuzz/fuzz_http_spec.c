@@ -20,7 +20,9 @@ static void require(bool condition) {
 static void body(const char *text, size_t size) {
     Nodelink__V1__SubmitTaskRequest *request = NULL;
     char error[256] = "";
-    int rv = nl_http_spec_parse(text, size, &request, error, sizeof error);
+    json_t *fields = nl_http_fields_parse(text, size, error, sizeof error);
+    int rv = fields != NULL ? nl_http_spec_parse(fields, &request, error, sizeof error) : NL_EINVAL;
+    json_decref(fields);
     require(rv == NL_OK || rv == NL_ENOMEM || (rv == NL_EINVAL && error[0] != '\0'));
     if (rv == NL_OK) {
         size_t len = protobuf_c_message_get_packed_size(&request->base);

@@ -257,7 +257,8 @@ function adminButtons(a, { reporting }, signal, refresh) {
       h("div", { class: "stack" }, h("label", {}, "Reason", reason)),
     ];
     if (!(await confirmed(signal, `Pause ${a.id}?`, text, "Pause the host"))) return;
-    await ask("POST", `${path}/pause?reason=${encodeURIComponent(reason.value.trim())}`);
+    const why = encodeURIComponent(reason.value.trim());
+    await ask("POST", `${path}/pause${why && "?reason=" + why}`);
     await refresh();
   });
   return [

@@ -264,7 +264,9 @@ function address() {
       return text;
     }
   };
-  return { path: path.split("/").map(part), query: new URLSearchParams(query) };
+  // The views pass their filters to the API, which refuses empty values.
+  const filters = [...new URLSearchParams(query)].filter(([, value]) => value !== "");
+  return { path: path.split("/").map(part), query: new URLSearchParams(filters) };
 }
 
 const homeLink = () => h("a", { class: "name", href: "#/" }, "nodelink");

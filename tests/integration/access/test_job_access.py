@@ -57,6 +57,7 @@ def test_every_route_refuses_a_hidden_job(c: Cluster, job: str) -> None:
     api = Api(c, "n1", token)
     for reply in (api.get(f"/v1/jobs/{job}"),
                   api.ask("POST", f"/v1/jobs/{job}/run", {"agent": "a1"}),
+                  api.ask("POST", f"/v1/jobs/{job}/run"),
                   api.ask("PUT", "/v1/schedules/s", dict(HOURLY, spec=spec))):
         assert reply.status == 403 and why in reply.body.decode()
     assert why in send(c, {"schedules": [dict(HOURLY, spec=spec)]}, **dev).stderr

@@ -1,5 +1,8 @@
-"""Each value that an unset variable can leave empty has the effect that the manual describes."""
+"""No route ignores a part of a request, or takes an empty value for the default.
 
+The routes come from the API's description, so a new one is covered too."""
+
+import json
 import re
 
 import pytest
@@ -64,79 +67,158 @@ def test_an_empty_name_in_the_path_is_not_found(api):
 
 # ---- query parameters ---------------------------------------------------------
 
-FILTERS = "agent command id job retry_of run schedule search selection submitted_by target user"
-# The text parameters that may be empty. The route must refuse every other one.
-AS_IF_OMITTED = {
-    "GET": {*FILTERS.split(), "page", "cursor", "verb", "as", "access_token"},
-    "POST": {"reason", "id"},
-    "DELETE": {"reason"},
-    "PUT": {"owner"},
-}
-MATCHES_NOTHING = {("/v1/events", "state"), ("/v1/events", "kind")}
+AS_IF_OMITTED = {"page", "cursor"}
+ADDRESSES = {"raft_address": "127.0.0.1:1", "grpc_address": "127.0.0.1:2"}
 BODIES = {
     "/v1/tasks": TASK, "/v1/runs": RUN, "/v1/schedules/{name}": SCHEDULE, "/v1/jobs/{name}": JOB,
     "/v1/groups/{name}": {"selection": "a1"}, "/v1/roles/{name}": {"verbs": ["view"]},
     "/v1/users/{name}": {"roles": ["viewer"]}, "/v1/mappings/{name}": {"roles": ["viewer"]},
     "/v1/notify-targets/{name}": {"kind": "slack", "url": "http://127.0.0.1:1/"},
+    "/v1/nodes": dict(ADDRESSES, name="x"), "/v1/nodes/{name}": ADDRESSES,
+    "/v1/login/invitation": {"code": "x", "secret": "x"}, "/v1/login/code": {"code": "x"},
+    "/v1/login/sso/begin": {"redirect_uri": "x"},
+    "/v1/login/sso": {"code": "x", "verifier": "x", "redirect_uri": "x", "secret": "x"},
 }
 
 
-def test_every_query_parameter(api, tmp_path):
-    """The parameters come from the API's description, so a new one is covered too."""
-    (tmp_path / "file").write_text("x")
-    required = {"/v1/agents/{id}/files": f"path={tmp_path}/file",
-                "/v1/unfinished/clear": "selection=a1"}
+def target_of(path):
+    return re.sub(r"\{\w+\}", "a1" if path.startswith("/v1/agents") else "x", path)
+
+
+def body_of(path, operation):
+    return BODIES.get(path, {}) if "requestBody" in operation else None
+
+
+def refusal(api, method, path, body=None, headers=None):
+    with api.request(method, path, body, headers) as response:
+        assert response.status == 400, (method, path, response.status)
+        return json.loads(response.read())["error"]["message"]
+
+
+def test_every_empty_parameter(api):
     for method, path, operation in operations(api):
-        target = re.sub(r"\{\w+\}", "a1" if path.startswith("/v1/agents") else "x", path)
-        body = BODIES.get(path, b"x") if method in ("PUT", "POST") else None
-        for parameter in operation.get("parameters", []):
-            name, other = parameter["name"], required.get(path, "")
-            if parameter["in"] != "query" or parameter["schema"].get("type") == "boolean":
-                continue
-            query = f"{name}=" if other.partition("=")[0] in ("", name) else f"{name}=&{other}"
-            status = status_of(api, method, f"{target}?{query}", body)
-            case = (method, path, name, status)
-            if name == "writer" and method == "POST":
-                assert status == 404, case  # no stream has this writer
-            elif name in AS_IF_OMITTED[method] or (path, name) in MATCHES_NOTHING:
-                assert status < 300 or status == 409, case
+        for name in (p["name"] for p in operation.get("parameters", []) if p["in"] == "query"):
+            request = method, f"{target_of(path)}?{name}=", body_of(path, operation)
+            if name in AS_IF_OMITTED:
+                assert status_of(api, *request) == 200, request
             else:
-                assert status == 400, case
-            if path == "/v1/agents/{id}/pause":
-                assert status_of(api, "POST", "/v1/agents/a1/resume") == 200
+                assert name in refusal(api, *request), request
 
 
-@pytest.mark.parametrize("key, filters", [
-    ("tasks", "agent command job run submitted_by page"),
-    ("runs", "job retry_of schedule page"),
-    ("agents", "search selection page"),
-])
-def test_an_empty_filter_lists_everything(api, key, filters):
-    everything = [record["id"] for record in api.get(f"/v1/{key}").json()[key]]
-    for name in filters.split():
-        listed = api.get(f"/v1/{key}?{name}=").json()[key]
-        assert everything and [record["id"] for record in listed] == everything, name
+def test_every_route_refuses_an_unknown_parameter(api):
+    for method, path, operation in operations(api):
+        request = method, f"{target_of(path)}?surplus=1", body_of(path, operation)
+        if path in ("/", "/healthz", "/readyz", "/v1/health", "/metrics"):
+            assert status_of(api, *request) == 200, request
+        else:
+            assert "surplus" in refusal(api, *request), request
 
 
-def test_an_empty_boolean_is_true(api):
-    assert api.ask("POST", "/v1/runs?dry-run=", RUN).json()["dry_run"] is True
+def test_every_route_refuses_an_unknown_field_or_body(api):
+    for method, path, operation in operations(api):
+        content = operation.get("requestBody", {}).get("content")
+        if content is None:
+            for body in ({"dry_run": True}, "dry_run=true", "{} x"):
+                assert "takes no body" in refusal(api, method, target_of(path), body)
+        elif "application/json" in content:
+            body = dict(BODIES.get(path, {}), surplus=1)
+            assert "surplus" in refusal(api, method, target_of(path), body), (method, path)
+    assert status_of(api, "POST", "/v1/agents/a1/resume", " { }\n") == 200
 
 
-@pytest.mark.parametrize("path, body, key", [
-    ("/v1/tasks", dict(TASK, id=""), "id"),
-    ("/v1/runs", dict(RUN, id=""), "id"),
-    ("/v1/tasks/x/rerun?id=", None, "id"),
-    ("/v1/runs/x/retry?id=", None, "id"),
-    ("/v1/schedules/x/run-now?id=", None, "run"),
-])
-def test_an_empty_id_never_repeats_an_earlier_request(api, path, body, key):
-    ids = set()
-    for _ in range(2):
+def test_a_boolean_without_a_value_is_true(api):
+    assert api.ask("POST", "/v1/runs?dry-run", RUN).json()["dry_run"] is True
+
+
+# ---- Idempotency-Key and no-warn ----------------------------------------------
+
+
+def has_parameter(operation, name):
+    return any(p["name"] == name for p in operation.get("parameters", []))
+
+
+def task_ids(api):
+    wait_until_idle(api)
+    return {task["id"] for task in api.get("/v1/tasks?limit=1000").json()["tasks"]}
+
+
+def test_every_route_that_creates_work_honors_the_key(api, tmp_path):
+    for method, path, operation in operations(api):
+        if "201" not in operation["responses"] and not has_parameter(operation, "Idempotency-Key"):
+            continue
+        assert has_parameter(operation, "Idempotency-Key"), (method, path)
+        target, body = target_of(path), body_of(path, operation)
+        if path.endswith("/files"):
+            target, body = f"{target}?path={tmp_path}/file", "text"
+        key = {"Idempotency-Key": f'"any text: {path}"'}
+        before = task_ids(api)
+        assert api.ask(method, target, body, key).status in (200, 201), path
+        after = task_ids(api)
+        assert api.ask(method, target, body, key).status == 200, path
+        assert before < after == task_ids(api), path
+        assert "empty" in refusal(api, method, target, body, {"Idempotency-Key": ""})
+        assert "only one" in refusal(api, method, f"{target_of(path)}?id=y", body, key)
+
+
+def test_a_key_is_never_ignored(api):
+    key = {"Idempotency-Key": "k"}
+    assert "only one" in refusal(api, "POST", "/v1/tasks", dict(TASK, id="y"), key)
+    for path in ("/v1/join-tokens", "/v1/invitations", "/v1/runs/x/resume"):
+        assert "remove the header" in refusal(api, "POST", path, {}, key)
+    assert api.ask("POST", "/v1/tasks", TASK, key).status == 201
+    assert api.ask("POST", "/v1/tasks", dict(TASK, cmd="false"), key).status == 409
+
+
+def test_users_have_separate_keys(api):
+    key = {"Idempotency-Key": "shared"}
+    assert api.ask("PUT", "/v1/users/ann", {"roles": ["admin"]}).status == 200
+    token = api.cluster.nl("token", "create", "--user", "ann").stdout.strip()
+    for client in (api, Api(api.cluster, "n1", token=token)):
+        assert client.ask("POST", "/v1/tasks", TASK, key).status == 201
+
+
+def test_no_warn_in_the_query(api):
+    for method, path, operation in operations(api):
+        if has_parameter(operation, "no-warn"):
+            target = f"{target_of(path)}?no-warn=nothing"
+            assert "no-warn" in refusal(api, method, target, body_of(path, operation))
+    spec = {"argv": ["echo", "a", "|", "cat"]}
+    for path, body in (("/v1/tasks", dict(TASK, **spec)), ("/v1/runs", dict(RUN, spec=spec))):
+        assert "no-shell" in refusal(api, "POST", f"{path}?strict=true", body)
+        assert api.ask("POST", f"{path}?strict=true&no-warn=no-shell", body).status == 201
+
+
+# ---- saved jobs ---------------------------------------------------------------
+
+
+def test_a_job_starts_with_its_rules(api):
+    for name, job in {
+        "ruled": {"argv": ["echo", "{v}"], "parameters": [{"name": "v"}], "selection": "a*",
+                  "batches": [1], "lock": "deploy"},
+        "stepped": {"steps": ["x"]},
+        "anywhere": {"cmd": "true"},
+    }.items():
+        assert api.ask("PUT", f"/v1/jobs/{name}", job).status == 200
+    values = {"parameters": {"v": "1"}}
+    for name, body, kind in [
+        ("ruled", values, "runs"),
+        ("ruled", dict(values, agent="a1"), "runs"),
+        ("stepped", None, "runs"),
+        ("anywhere", {"selection": "a1"}, "runs"),
+        ("anywhere", {"agent": "a1"}, "tasks"),
+    ]:
+        path = f"/v1/jobs/{name}/run"
+        assert len(api.ask("POST", f"{path}?dry-run=true", body).json()["hosts"]) == 1
         reply = api.ask("POST", path, body)
-        assert reply.status == 201, reply.json()
-        ids.add(reply.json()[key])
+        assert reply.status == 201 and reply.headers["Location"].startswith(f"/v1/{kind}/")
         wait_until_idle(api)
-    assert len(ids - {""}) == 2
+        if name == "ruled":
+            plan = api.get(reply.headers["Location"] + "/results").json()["plan"]
+            assert (plan["lock"], plan["cmd"]) == ("deploy", "echo 1")
+    assert "no default agents" in refusal(api, "POST", "/v1/jobs/anywhere/run")
+    assert "no job is called" in refusal(api, "POST", "/v1/jobs/none/run")
+    assert "combined" in refusal(api, "POST", "/v1/jobs/x/run", {"agent": "a1", "selection": "*"})
+    assert "defines the command" in refusal(api, "POST", "/v1/jobs/x/run", {"cmd": "id"})
 
 
 # ---- bodies and headers -------------------------------------------------------
@@ -144,15 +226,15 @@ def test_an_empty_id_never_repeats_an_earlier_request(api, path, body, key):
 
 @pytest.mark.parametrize("method, path, body, fields, status", [
     ("POST", "/v1/tasks", TASK, "agent cmd idempotency_key", 400),
-    ("POST", "/v1/tasks", TASK, "job as_user shell working_dir", 201),
+    ("POST", "/v1/tasks", TASK, "id job as_user shell working_dir", 400),
     ("POST", "/v1/runs", RUN, "selection idempotency_key", 400),
-    ("POST", "/v1/runs", RUN, "lock retry_of batch_by", 201),
+    ("POST", "/v1/runs", RUN, "id lock retry_of batch_by", 400),
     ("POST", "/v1/runs", {"spec": {"job": "x"}}, "selection", 400),
-    ("POST", "/v1/jobs/x/run", {}, "agent", 400),
-    ("PUT", "/v1/jobs/x", JOB, "name cmd", 400),
-    ("PUT", "/v1/jobs/x", JOB, "selection as_user", 409),
+    ("POST", "/v1/jobs/x/run", {}, "agent selection", 400),
+    ("PUT", "/v1/jobs/x", JOB, "name cmd as_user lock", 400),
+    ("PUT", "/v1/jobs/x", JOB, "selection", 409),
     ("PUT", "/v1/groups/x", {}, "selection", 400),
-    ("PUT", "/v1/schedules/x", SCHEDULE, "name selection cron", 400),
+    ("PUT", "/v1/schedules/x", SCHEDULE, "name selection cron lock", 400),
     ("PUT", "/v1/schedules/x", SCHEDULE, "timezone owner", 200),
 ])
 def test_body_fields(api, method, path, body, fields, status):
@@ -174,7 +256,6 @@ def test_an_empty_token_in_the_query_is_refused(api):
     assert status_of(anonymous, "GET", "/v1/tasks/x/events?access_token=") == 401
 
 
-def test_watch_is_checked_only_for_a_writer(api):
-    events = f"/v1/tasks/{api.ask('POST', '/v1/tasks', TASK).json()['id']}/events?watch=maybe"
-    assert status_of(api, "GET", events) == 200
-    assert status_of(api, "GET", f"{events}&writer=w") == 400
+def test_watch_requires_a_writer(api):
+    assert "writer" in refusal(api, "GET", "/v1/tasks/x/events?watch=true")
+    assert status_of(api, "GET", "/v1/tasks/x/events?watch=maybe&writer=w") == 400

@@ -218,7 +218,9 @@ def test_a_job_only_user_can_only_tighten(fleet: Cluster, api: Api, tmp_path: Pa
         for start in (["job", "run"], ["schedule", "set", "loose", "*", *YEARLY, "--job"]):
             assert "may only tighten" in refused(fleet, *start, "deploy", *flags.split(), env=env)
     user = Api(fleet, "n1", token=env["NODELINK_TOKEN"])
-    assert b"has rollout rules" in user.ask("POST", "/v1/jobs/deploy/run", {"agent": "a1"}).body
+    single = {"agent": "a1", "job": "deploy"}
+    assert b"has rollout rules" in user.ask("POST", "/v1/tasks", single).body
+    assert b"may only tighten" in user.ask("POST", "/v1/jobs/deploy/run", {"batches": [2]}).body
     forged = {"agents": ["a1"], "spec": {"job": "deploy"}, "verify": {"job": "deploy", "cmd": "id"}}
     assert user.ask("POST", "/v1/runs", forged).status == 400
     assert not list(tmp_path.iterdir())

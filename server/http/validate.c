@@ -1,0 +1,154 @@
+#include "server/http/validate.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/crypto.h"
+#include "common/base/err.h"
+#include "common/mistakes/mistakes.h"
+#include "common/proto/messages.h"
+#include "server/auth/auth.h"
+#include "server/http/call.h"
+
+// ---- the body ----------------------------------------------------------------
+
+// Many HTTP libraries send {} with every POST.
+static bool has_content(const struct nl_http_request *request) {
+    static const char SPACE[] = " \t\r\n";
+    size_t len = 0;
+    const char *text = nl_http_request_body(request, &len);
+    size_t at = strspn(text, SPACE);
+    if (text[at] == '{') {
+        at += 1 + strspn(text + at + 1, SPACE);
+        if (text[at] != '}') {
+            return true;
+        }
+        at += 1 + strspn(text + at + 1, SPACE);
+    }
+    return at < len;
+}
+
+static bool check_body(struct nl_http_request *request) {
+    if ((nl_http_request_flags(request) & (NL_HTTP_BODY | NL_HTTP_ANY_BODY)) == 0 &&
+        has_content(request)) {
+        nl_http_refuse(request,
+                       "this route takes no body, so nothing was done; remove the body, and pass "
+                       "any options as query parameters");
+        return false;
+    }
+    return true;
+}
+
+// ---- Idempotency-Key ---------------------------------------------------------
+
+// The id is a digest, because a key may contain any characters, and because users choose their keys
+// independently of each other.
+static bool add_id_for_key(struct nl_http_request *request, const struct nl_server *server,
+                           const char *key) {
+    enum { PREFIX_LEN = 5, DIGEST_BYTES = 16 };
+    char id[PREFIX_LEN + (2 * DIGEST_BYTES) + 1] = "http-";
+    uint8_t digest[NL_SHA256_LEN];
+    struct nl_who who;
+    nl_auth_who(server, nl_http_token(request), &who);
+    nl_hmac_sha256(who.user, strlen(who.user) + 1, key, strlen(key), digest);
+    nl_hex_encode(digest, DIGEST_BYTES, id + PREFIX_LEN);
+    return nl_http_taken(request, nl_http_request_add_query(request, "id", id),
+                         "the request has too many query parameters");
+}
+
+static const char *find_key_problem(const struct nl_http_request *request, const char *key) {
+    unsigned flags = nl_http_request_flags(request);
+    if (key[0] == '\0' || strcmp(key, "\"\"") == 0) {
+        return "the header is empty; set it to a value that identifies this request";
+    }
+    if ((flags & NL_HTTP_CREATES) != 0) {
+        return nl_http_request_query(request, "id") != nullptr
+                   ? "the header cannot be combined with id; send only one of them"
+                   : nullptr;
+    }
+    // The other methods are idempotent by definition.
+    bool is_post = strcmp(nl_http_request_method(request), "POST") == 0;
+    return is_post && (flags & NL_HTTP_REPEATABLE) == 0
+               ? "this route cannot recognize a repeated request; remove the header"
+               : nullptr;
+}
+
+static bool check_key(struct nl_http_request *request, const struct nl_server *server) {
+    if (nl_http_request_header(request, "Idempotency-Key") == nullptr) {
+        return true;
+    }
+    char *key = nl_http_request_header_list(request, "Idempotency-Key");
+    if (key == nullptr) {
+        nl_http_no_memory(request);
+        return false;
+    }
+    const char *problem = find_key_problem(request, key);
+    if (problem != nullptr) {
+        nl_http_refuse(request, "Idempotency-Key: %s", problem);
+    }
+    bool creates = (nl_http_request_flags(request) & NL_HTTP_CREATES) != 0;
+    bool ok = problem == nullptr && (!creates || add_id_for_key(request, server, key));
+    free(key);
+    return ok;
+}
+
+// ---- no-warn -----------------------------------------------------------------
+
+static bool check_no_warn(struct nl_http_request *request) {
+    const char *value;
+    char problem[NL_MISTAKE_LINE_SIZE];
+    for (size_t at = 0; (value = nl_http_query_next(request, "no-warn", &at)) != nullptr;) {
+        char *rule = nl_message_text(value);
+        if (!nl_mistakes_names_ok(&rule, 1, problem)) {
+            nl_http_refuse(request, "no-warn: %s", problem);
+            return false;
+        }
+    }
+    return true;
+}
+
+// Returns the request itself, its spec or the spec of its plan. NULL: none has a no_warn list.
+static ProtobufCMessage *find_no_warn_owner(ProtobufCMessage *message) {
+    while (message != nullptr && nl_message_field(message, "no_warn") == nullptr) {
+        ProtobufCMessage **inner = nl_message_field(message, "spec");
+        if (inner == nullptr) {
+            inner = nl_message_field(message, "plan");
+        }
+        message = inner != nullptr ? *inner : nullptr;
+    }
+    return message;
+}
+
+static int add_rule(ProtobufCMessage *owner, const char *rule) {
+    const ProtobufCFieldDescriptor *field = nl_message_member(owner->descriptor, "no_warn");
+    size_t *n = (void *)((char *)owner + field->quantifier_offset);
+    char ***rules = nl_message_field(owner, "no_warn");
+    for (size_t i = 0; i < *n; i++) {
+        if (strcmp((*rules)[i], rule) == 0) {
+            return NL_OK;
+        }
+    }
+    char **grown = (char **)reallocarray((void *)*rules, *n + 1, sizeof *grown);
+    if (grown == nullptr) {
+        return NL_ENOMEM;
+    }
+    *rules = grown;
+    grown[*n] = strdup(rule);
+    return grown[(*n)++] != nullptr ? NL_OK : NL_ENOMEM;
+}
+
+int nl_http_add_no_warn(const struct nl_http_request *request, ProtobufCMessage *message) {
+    bool applies = (nl_http_request_flags(request) & NL_HTTP_NO_WARN) != 0;
+    ProtobufCMessage *owner = applies ? find_no_warn_owner(message) : nullptr;
+    const char *rule;
+    int rv = NL_OK;
+    for (size_t at = 0; owner != nullptr && rv == NL_OK &&
+                        (rule = nl_http_query_next(request, "no-warn", &at)) != nullptr;) {
+        rv = add_rule(owner, rule);
+    }
+    return rv;
+}
+
+bool nl_http_validate(struct nl_http_request *request, void *user) {
+    return check_body(request) && check_key(request, user) && check_no_warn(request);
+}
