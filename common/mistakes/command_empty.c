@@ -2,6 +2,8 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "common/base/text.h"
+#include "common/mistakes/command_parameters.h"
 #include "common/mistakes/command_rules.h"
 
 static const char CHECK_VARIABLE[] =
@@ -10,10 +12,6 @@ static const char CHECK_VARIABLE[] =
 static const char CHECK_VALUE[] =
     "set the variable, and write \"${NAME:?}\" so that your shell stops if it is empty; if the "
     "empty value is intended, add --no-warn empty-value (no_warn in YAML and HTTP)";
-// The entry may come from a flag, a file of variables or a definition.
-static const char CHECK_ENVIRONMENT[] =
-    "give it a value, or remove it from --env or the --env-file; if the empty value is intended, "
-    "add --no-warn empty-value (no_warn in YAML and HTTP)";
 
 // An empty value is a usual way to turn these off.
 static const char USUAL_VARIABLES[] =
@@ -29,7 +27,9 @@ static const char *const USUAL_OPTIONS[] = {
 
 static bool is_destructive(const struct nl_shell_program *program) {
     if (nl_shell_name_in(program->name, "rsync find")) {
-        return nl_shell_has_argument(program, "--delete -delete");
+        return nl_shell_has_argument(program,
+                                     "-delete --delete --del --delete-before "
+                                     "--delete-during --delete-delay --delete-after");
     }
     return nl_shell_name_in(program->name,
                             "rm rmdir shred mv chmod chown chgrp truncate dd pkill killall");
@@ -146,13 +146,18 @@ void nl_command_check_empty_words(const struct nl_command_check *check,
     }
 }
 
-// Returns whether the job's author has declared the empty value as the default or as a choice.
-static bool allows_empty(const Nodelink__V1__JobSet *job, const char *name) {
-    for (size_t i = 0; job != NULL && i < job->n_parameters; i++) {
-        const Nodelink__V1__JobParameter *parameter = job->parameters[i];
-        if (strcmp(parameter->name, name) == 0) {
-            return parameter->n_choices > 0 ||
-                   (parameter->has_default && parameter->default_value[0] == '\0');
+// ---- parameters and variables ------------------------------------------------
+
+bool nl_parameter_may_be_empty(const Nodelink__V1__JobParameter *parameter) {
+    return parameter->n_choices > 0 ||
+           (parameter->has_default && parameter->default_value[0] == '\0');
+}
+
+// Without the job, only the node can decide, when it expands the request.
+static bool needs_value(const Nodelink__V1__JobSet *job, const char *name) {
+    for (size_t i = 0; job != nullptr && i < job->n_parameters; i++) {
+        if (strcmp(job->parameters[i]->name, name) == 0) {
+            return !nl_parameter_may_be_empty(job->parameters[i]);
         }
     }
     return false;
@@ -163,22 +168,94 @@ void nl_command_check_empty_settings(const struct nl_command_check *check) {
     char name[NL_COMMAND_EXCERPT_SIZE];
     for (size_t i = 0; i < spec->n_job_parameters; i++) {
         const Nodelink__V1__Label *parameter = spec->job_parameters[i];
-        if (parameter->value[0] == '\0' && !allows_empty(check->context->job, parameter->key)) {
+        if (parameter->value[0] == '\0' && needs_value(check->context->job, parameter->key)) {
             // The value may complete a path that the job deletes.
-            nl_command_report(check, NL_RULE_EMPTY_VALUE, NL_MISTAKE_HARMFUL, CHECK_VALUE,
+            nl_command_report(check, NL_RULE_EMPTY_VALUE, NL_MISTAKE_HARMFUL, "give it a value",
                               "the parameter %s is empty, as if a variable was not set",
                               nl_command_excerpt(parameter->key, SIZE_MAX, name));
         }
     }
-    for (size_t i = 0; i < spec->n_env; i++) {
-        const char *equals = strchr(spec->env[i], '=');
-        if (equals == NULL || equals[1] != '\0') {
-            continue;
-        }
-        nl_command_excerpt(spec->env[i], (size_t)(equals - spec->env[i]), name);
-        if (!nl_shell_name_in(name, USUAL_VARIABLES)) {
-            nl_command_report(check, NL_RULE_EMPTY_VALUE, NL_MISTAKE_MINOR, CHECK_ENVIRONMENT,
-                              "the environment variable %s is set to an empty value", name);
+}
+
+void nl_mistakes_of_env_flag(const char *entry, struct nl_mistakes *found) {
+    char name[NL_COMMAND_EXCERPT_SIZE], text[NL_MISTAKE_TEXT_SIZE];
+    size_t len = strcspn(entry, "=");
+    nl_command_excerpt(entry, len, name);
+    if (len > 0 && strcmp(entry + len, "=") == 0 && !nl_shell_name_in(name, USUAL_VARIABLES)) {
+        nl_text_format(text, sizeof text, "the environment variable %s is set to an empty value",
+                       name);
+        nl_mistakes_add(found, NL_RULE_EMPTY_VALUE, NL_MISTAKE_MINOR, "env", text,
+                        "give it a value, or remove it from --env");
+    }
+}
+
+// ---- parameters that a command does not name ---------------------------------
+
+// Like the programs that take only paths, these never look for a parameter in their environment.
+static const char UTILITIES[] =
+    ": [ [[ test true false exit set export echo printf sleep date grep sed tr cut sort find rsync "
+    "tar dd kill pkill killall systemctl service journalctl logger apt apt-get dnf yum git curl "
+    "wget ssh scp";
+
+struct unnamed_walk {
+    enum nl_unnamed_use use;
+    size_t nesting;
+};
+
+static bool has_placeholder(const char *word) {
+    for (const char *at = word; (at = strchr(at, '{')) != nullptr; at++) {
+        size_t len = nl_shell_name_len(at + 1);
+        if (len > 0 && at[len + 1] == '}' && (at == word || strchr("$%", at[-1]) == nullptr)) {
+            return true;
         }
     }
+    return false;
+}
+
+// "rm -rf /releases/$NODELINK_PARAM_RELEASE" in double quotes arrives as `rm -rf /releases/`.
+static bool has_lost_parameter(const struct nl_shell_program *program) {
+    for (size_t i = 0; i < program->n_args; i++) {
+        const char *word = program->args[i].value, *slash = strrchr(word, '/');
+        if ((word[0] == '\0' && !may_be_empty(program, i, false)) || has_placeholder(word) ||
+            (is_destructive(program) && slash != nullptr && nl_shell_name_in(slash, "/ /*"))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void on_unnamed_command(void *user, const struct nl_shell_command *command) {
+    static const struct nl_shell_visitor VISITOR = {.command = on_unnamed_command};
+    struct unnamed_walk *walk = user;
+    const struct nl_shell_program program = nl_shell_program_of(command);
+    const struct nl_shell_word *text = nl_shell_inline_text(&program);
+    if (text != nullptr && walk->nesting < NL_COMMAND_NESTING_MAX) {
+        walk->nesting++;
+        nl_shell_scan(text->value, &VISITOR, walk);
+        walk->nesting--;
+    } else if (has_lost_parameter(&program)) {
+        walk->use = NL_UNNAMED_LOST;
+    } else if (walk->use == NL_UNNAMED_IGNORED && program.name[0] != '\0' &&
+               !nl_command_takes_paths(program.name) &&
+               !nl_shell_name_in(program.name, UTILITIES)) {
+        walk->use = NL_UNNAMED_READ;
+    }
+}
+
+enum nl_unnamed_use nl_command_unnamed_use(const Nodelink__V1__TaskSpec *spec) {
+    static const struct nl_shell_visitor VISITOR = {.command = on_unnamed_command};
+    const struct nl_command_form form = nl_command_form_of(spec);
+    struct unnamed_walk walk = {.use = NL_UNNAMED_IGNORED};
+    if (form.kind == NL_COMMAND_ARGV) {
+        struct nl_shell_command command;
+        nl_shell_command_of_argv(form.argv, form.n_argv, &command);
+        on_unnamed_command(&walk, &command);
+        return walk.use;
+    }
+    if (!nl_shell_is_shell(form.interpreter)) {
+        return NL_UNNAMED_READ;
+    }
+    nl_shell_scan(form.text, &VISITOR, &walk);
+    const char *space = strrchr(form.text, ' ');
+    return space != nullptr && space[1] == '\0' ? NL_UNNAMED_LOST : walk.use;
 }

@@ -1,12 +1,15 @@
 // The rule parameter-spelling: a job's parameter that is written as another tool would write it.
 // The rule unquoted-parameter: a use of its variable that limits the values which the job accepts.
 // The rule parameter-as-code: a value that becomes part of the code that a program runs.
+#include "common/mistakes/command_parameters.h"
+
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
 #include "common/mistakes/command_rules.h"
 #include "common/proto/context_env.h"
+#include "common/proto/messages.h"
 #include "common/shell/bash.h"
 #include "common/shell/executes.h"
 
@@ -117,7 +120,8 @@ static bool is_wrong_variable(struct search *search, const char *text, const cha
     }
     if (text != search->shell_text) {
         // In an argument, ${NAME} becomes a dollar sign and the value.
-        return !search->is_used || (is_exact && spelling->suffix[0] == '}');
+        bool is_argument = text != search->check->form.text;
+        return !search->is_used || (is_argument && is_exact && spelling->suffix[0] == '}');
     }
     if (search->is_used && !is_exact && prefix[0] == '\0') {
         return false;
@@ -153,7 +157,11 @@ static void report(const struct search *search, const char *text, const char *st
     } else {
         snprintf(fix, sizeof fix, "write {%s}", name);
     }
-    nl_command_report(search->check, NL_RULE_PARAMETER_SPELLING, NL_MISTAKE_HARMFUL, fix,
+    // A text that reads the variable may fill in a template, as in sed "s/{{NAME}}/$VALUE/".
+    bool is_guess = start[0] == '{' && text == search->check->form.text &&
+                    strstr(text, search->variable) != nullptr;
+    nl_command_report(search->check, NL_RULE_PARAMETER_SPELLING,
+                      is_guess ? NL_MISTAKE_MINOR : NL_MISTAKE_HARMFUL, fix,
                       "%s does not become the value of the parameter %s",
                       nl_command_excerpt(start, len, written), name);
 }
@@ -231,19 +239,98 @@ static void check_quotes(const struct search *search) {
                     "add double quotes, or give the parameter a list of choices");
 }
 
-// A shell needs no warning, because the node refuses a job with a placeholder in `sh -c`.
-static void check_code(const struct search *search) {
-    const struct nl_command_form *form = &search->check->form;
-    char placeholder[NAME_LEN_MAX + 3], shown[NL_COMMAND_EXCERPT_SIZE];
-    snprintf(placeholder, sizeof placeholder, "{%s}", search->name);
+bool nl_script_formats_variable(const char *script, const char *name) {
+    if (strncmp(script, "#!", 2) != 0 || nl_shell_is_script(script) || name[0] == '\0') {
+        return false;
+    }
+    for (const char *at = script + 2; (at = strstr(at, name)) != nullptr; at++) {
+        if (at[-1] != '{' && !nl_shell_is_name_character(at[-1]) &&
+            !nl_shell_is_name_character(at[strlen(name)])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+struct code_search {
+    const char *variable;
+    bool found;
+};
+
+// Bash quotes the value for another shell in ${NAME@Q} and with printf %q.
+static bool expands(const struct nl_shell_word *word, const char *variable) {
+    const char *value = word->value;
+    if (!word->unknown || strstr(value, "%q") != nullptr) {
+        return false;
+    }
+    for (const char *at = value; (at = strchr(at, '$')) != nullptr; at++) {
+        const char *name = at + 1 + (at[1] == '{');
+        size_t len = nl_shell_name_len(name);
+        if (len == strlen(variable) && memcmp(name, variable, len) == 0 && name[len] != '@') {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void on_code_command(void *user, const struct nl_shell_command *command) {
+    struct code_search *search = user;
+    const struct nl_shell_program program = nl_shell_program_of(command);
+    char *argv[NL_SHELL_WORDS_MAX];
+    for (size_t i = 0; i < command->n_words; i++) {
+        argv[i] = nl_message_text(command->words[i].value);
+    }
+    for (size_t i = 0; !search->found && i < program.n_args; i++) {
+        const struct nl_shell_word *word = &program.args[i];
+        search->found =
+            expands(word, search->variable) &&
+            (strcmp(program.name, "eval") == 0 || word == nl_shell_inline_text(&program) ||
+             nl_shell_code_contains(argv, command->n_words, word->value));
+    }
+}
+
+enum code_use { NOT_CODE, CODE_AFTER_TEST, CODE };
+
+// A placeholder in `sh -c` needs no rule, because the node never saves such a job.
+static enum code_use find_code_use(const struct nl_command_form *form, const char *name) {
+    static const struct nl_shell_visitor VISITOR = {.command = on_code_command};
+    char placeholder[NAME_LEN_MAX + 3], variable[NL_CONTEXT_NAME_SIZE];
+    snprintf(placeholder, sizeof placeholder, "{%s}", name);
     if (form->kind == NL_COMMAND_ARGV &&
         nl_shell_code_contains(form->argv, form->n_argv, placeholder)) {
+        return CODE;
+    }
+    nl_context_name(NL_PARAM_PREFIX, name, variable);
+    struct code_search search = {.variable = variable};
+    const char *text = find_shell_text(form);
+    if (text != nullptr && strstr(text, variable) != nullptr) {
+        nl_shell_scan(text, &VISITOR, &search);
+    }
+    if (!search.found) {
+        return NOT_CODE;
+    }
+    // The script may have checked the value with a pattern.
+    bool has_test = strstr(text, " =~ ") != nullptr || strstr(text, "esac") != nullptr;
+    return has_test ? CODE_AFTER_TEST : CODE;
+}
+
+bool nl_command_executes_parameter(const Nodelink__V1__TaskSpec *spec, const char *name) {
+    const struct nl_command_form form = nl_command_form_of(spec);
+    return find_code_use(&form, name) == CODE;
+}
+
+static void check_code(const struct search *search) {
+    char name[NL_COMMAND_EXCERPT_SIZE];
+    enum code_use use = find_code_use(&search->check->form, search->name);
+    if (use != NOT_CODE) {
         nl_command_report(
-            search->check, NL_RULE_PARAMETER_AS_CODE, NL_MISTAKE_HARMFUL,
-            "give the parameter a list of choices, or pass it as an argument to a script",
-            "%s is part of the code that the program runs, so anyone who may run the job can run "
-            "any command",
-            nl_command_excerpt(placeholder, strlen(placeholder), shown));
+            search->check, NL_RULE_PARAMETER_AS_CODE,
+            use == CODE ? NL_MISTAKE_HARMFUL : NL_MISTAKE_MINOR,
+            "list the allowed values with --choice (choices in YAML and HTTP), or pass the "
+            "parameter as an argument to a script",
+            "the parameter %s becomes part of the code that a program runs, so anyone who may run "
+            "the job can run any command",
+            nl_command_excerpt(search->name, search->len, name));
     }
 }
 

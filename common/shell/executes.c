@@ -226,8 +226,7 @@ static void scan_text(struct search *s, const char *text) {
     s->text = outer;
 }
 
-// Whether the text starts with a line such as "#!/usr/bin/env bash".
-static bool is_shell_script(const char *text) {
+bool nl_shell_is_script(const char *text) {
     char line[256], *rest = line;
     if (strncmp(text, "#!", 2) != 0) {
         return false;
@@ -253,7 +252,7 @@ bool nl_shell_may_execute(const char *cmd, char *const *argv, size_t n_argv, con
     }
     for (size_t i = 0; i < n_argv; i++) {
         bool is_line = line != NULL && line->value == argv[i];
-        if ((is_line || is_shell_script(argv[i])) && strstr(argv[i], variable) != NULL) {
+        if ((is_line || nl_shell_is_script(argv[i])) && strstr(argv[i], variable) != NULL) {
             scan_text(&s, argv[i]);
         }
     }

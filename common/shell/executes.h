@@ -16,4 +16,7 @@ bool nl_shell_may_execute(const char *cmd, char *const *argv, size_t n_argv, con
 // of ssh or the argument of `python3 -c`. In doubt, and for a shell, the answer is false.
 bool nl_shell_code_contains(char *const *argv, size_t n_argv, const char *text);
 
+// Returns whether the text starts with a line such as "#!/usr/bin/env bash".
+bool nl_shell_is_script(const char *text);
+
 #endif

@@ -388,12 +388,13 @@ static bool was_never_given(const struct nl_state *state, const struct nl_run *r
 }
 
 // An earlier default that a retry keeps was written by the job's author. It remains the default for
-// this run, so that the limits on the values of users do not apply to it.
+// this run, so that the limits on the values of users do not apply to it. The same holds for an
+// empty value, which the outer job has already accepted.
 static void keep_defaults(const struct nl_state *state, const Plan *plan, struct step *step) {
     const struct nl_run *retried = nl_state_run(state, plan->retry_of);
     const Nodelink__V1__TaskSpec *finished = step->finished;
     step->kept_job = *step->job;
-    if (retried == NULL || step->job->n_parameters > NL_SAVED_JOB_PARAMETERS_MAX) {
+    if (step->job->n_parameters > NL_SAVED_JOB_PARAMETERS_MAX) {
         return;
     }
     step->kept_job.parameters = step->parameter_list;
@@ -407,9 +408,11 @@ static void keep_defaults(const struct nl_state *state, const Plan *plan, struct
                 nl_parameter_value(finished->job_parameters, finished->n_job_parameters, p->name);
         }
         const char *value = nl_saved_job_value(p, &step->asked);
-        if (kept != NULL && strcmp(kept, value) == 0 && was_never_given(state, retried, p->name)) {
+        bool is_kept = retried != NULL && kept != NULL && strcmp(kept, value) == 0 &&
+                       was_never_given(state, retried, p->name);
+        if (is_kept || (value != NULL && value[0] == '\0')) {
             p->has_default = true;
-            p->default_value = nl_message_text(kept);
+            p->default_value = nl_message_text(value);
         }
     }
 }

@@ -8,10 +8,12 @@
 #include "common/base/buf.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/mistakes/command_parameters.h"
 #include "common/proto/context_env.h"
 #include "common/proto/display.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
+#include "common/shell/bash.h"
 #include "common/shell/executes.h"
 #include "common/shell/scan.h"
 #include "common/term/columns.h"
@@ -84,13 +86,49 @@ static bool has_placeholder(const Job *job, const char *text, const Parameter *w
     return found != NULL;
 }
 
-static bool is_in_arguments(const Job *job, const Parameter *parameter) {
+// Whether {NAME} is in an argument other than the text of the job's script.
+static bool is_in_plain_argument(const Job *job, const Parameter *p) {
+    const char *script = nl_spec_script_argument(job->spec);
     for (size_t i = 0; i < job->spec->n_argv; i++) {
-        if (has_placeholder(job, job->spec->argv[i], parameter)) {
+        if (job->spec->argv[i] != script && has_placeholder(job, job->spec->argv[i], p)) {
             return true;
         }
     }
     return false;
+}
+
+enum spelling : unsigned { BARE = 1, AFTER_DOLLAR = 2 };  // {NAME} and ${NAME}
+
+static enum spelling spelling_at(const char *text, const char *at) {
+    return at > text && at[-1] == '$' ? AFTER_DOLLAR : BARE;
+}
+
+// Returns the spellings that stand for the parameter in the job's script. A script that gets the
+// value in another way may keep it in a variable of the same name.
+static unsigned find_script_placeholders(const Job *job, const Parameter *p) {
+    const char *script = nl_spec_script_argument(job->spec), *at, *end = script;
+    const Parameter *found;
+    unsigned spellings = 0;
+    while (script != nullptr && (found = find_next_placeholder(job, end, &at, &end)) != nullptr) {
+        spellings |= found == p ? spelling_at(script, at) : 0;
+    }
+    if (spellings == 0) {
+        return 0;
+    }
+    char variable[NL_CONTEXT_NAME_SIZE];
+    nl_context_name(NL_PARAM_PREFIX, p->name, variable);
+    bool gets_value = strstr(script, variable) != nullptr || is_in_plain_argument(job, p);
+    if (gets_value || nl_shell_sets_variable(script, nullptr, 0, p->name)) {
+        spellings &= ~AFTER_DOLLAR;
+    }
+    if (gets_value && p->n_choices == 0 && nl_script_formats_variable(script, p->name)) {
+        spellings &= ~BARE;
+    }
+    return spellings;
+}
+
+static bool is_in_arguments(const Job *job, const Parameter *p) {
+    return is_in_plain_argument(job, p) || find_script_placeholders(job, p) != 0;
 }
 
 static bool is_shell(const char *word) {
@@ -139,15 +177,20 @@ static bool has_uploaded_script(const Job *job) {
     return job->spec->upload[0] != '\0';
 }
 
+// A parameter that is in no argument can reach the command only as a variable.
 static bool uses_variables(const Job *job) {
     bool used = has_uploaded_script(job);
     for (size_t i = 0; !used && i < COMMANDS; i++) {
         used = nl_context_is_used(command_at(job, i));
     }
+    for (size_t i = 0; !used && !nl_job_has_steps(job) && i < job->n_parameters; i++) {
+        used = !is_in_arguments(job, job->parameters[i]);
+    }
     return used;
 }
 
-enum variable_use { UNUSED, QUOTED, UNQUOTED };
+// UNNAMED: only a program on the host can read the variable.
+enum variable_use { UNUSED, UNNAMED, QUOTED, UNQUOTED };
 
 static enum variable_use find_variable_use(const Job *job, const Parameter *p) {
     char name[NL_CONTEXT_NAME_SIZE];
@@ -166,7 +209,19 @@ static enum variable_use find_variable_use(const Job *job, const Parameter *p) {
             }
         }
     }
-    return found;
+    bool is_unnamed = found == UNUSED && !nl_job_has_steps(job) && !is_in_arguments(job, p);
+    return is_unnamed ? UNNAMED : found;
+}
+
+static bool may_read_unnamed(const Job *job, const char *variable) {
+    enum nl_unnamed_use most = NL_UNNAMED_IGNORED;
+    for (size_t i = 0; i < COMMANDS; i++) {
+        const Nodelink__V1__TaskSpec *spec = command_at(job, i);
+        enum nl_unnamed_use use = spec != nullptr ? nl_command_unnamed_use(spec) : most;
+        most = use > most ? use : most;
+    }
+    return most == NL_UNNAMED_READ &&
+           nl_env_value(job->spec->env, job->spec->n_env, variable) == nullptr;
 }
 
 // Returns another parameter with the same variable as `p`, or NULL.
@@ -215,30 +270,22 @@ bool nl_saved_job_is_choice(const Parameter *p, const char *value) {
 
 // Whether the script's interpreter would execute any text that a user gives for this parameter.
 static bool is_executed_as_code(const Job *job, const Parameter *p) {
-    const char *script = nl_spec_script_argument(job->spec);
-    return script != NULL && p->n_choices == 0 && has_placeholder(job, script, p);
+    return p->n_choices == 0 && find_script_placeholders(job, p) != 0;
 }
 
 // Whether the script contains ${NAME}. It looks like a shell variable, but the value "a" would turn
 // it into $a, which is usually empty.
 static bool is_mistaken_for_variable(const Job *job, const Parameter *p) {
-    const char *script = nl_spec_script_argument(job->spec);
-    const char *at, *end = script;
-    const Parameter *found;
-    while (script != NULL && (found = find_next_placeholder(job, end, &at, &end)) != NULL) {
-        if (found == p && at > script && at[-1] == '$') {
-            return true;
-        }
-    }
-    return false;
+    return (find_script_placeholders(job, p) & AFTER_DOLLAR) != 0;
 }
 
 // Whether the shell line contains {NAME}, which would stay as it is. ${NAME} is the shell's own.
+// The rule parameter-spelling judges {{NAME}} and %{NAME}, which may be another program's.
 static bool is_in_shell_line(const Job *job, const Parameter *p) {
     const char *line = job->spec->cmd, *at, *end = line;
     const Parameter *found;
     while (job->spec->n_argv == 0 && (found = find_next_placeholder(job, end, &at, &end)) != NULL) {
-        if (found == p && (at == line || at[-1] != '$')) {
+        if (found == p && (at == line || strchr("${%", at[-1]) == nullptr)) {
             return true;
         }
     }
@@ -248,20 +295,21 @@ static bool is_in_shell_line(const Job *job, const Parameter *p) {
 static bool validate_use(const Job *job, const Parameter *p, char why[NL_SAVED_JOB_WHY]) {
     char variable[NL_CONTEXT_NAME_SIZE];
     const Parameter *namesake = find_namesake(job, p);
-    bool is_variable = find_variable_use(job, p) != UNUSED;
+    enum variable_use use = find_variable_use(job, p);
     nl_context_name(NL_PARAM_PREFIX, p->name, variable);
     if (is_in_shell_line(job, p)) {
         return set_reason(
             why, "parameter %s: {%s} is not replaced in a shell line or sh script; write \"$%s\"",
             p->name, p->name, variable);
     }
-    if (!is_variable && !is_in_arguments(job, p)) {
+    if (use == UNNAMED && !may_read_unnamed(job, variable)) {
         return set_reason(why,
                           "parameter %s is not used by the command: write {%s} in an argument, or "
-                          "\"$%s\" in a shell line or script",
+                          "\"$%s\" in a shell line or script; put the line in single quotes, so "
+                          "that your own shell does not expand the variable",
                           p->name, p->name, variable);
     }
-    if (is_variable && namesake != NULL) {
+    if (use != UNUSED && namesake != NULL) {
         return set_reason(why, "parameters %s and %s have the same variable %s; rename one of them",
                           p->name, namesake->name, variable);
     }
@@ -341,7 +389,17 @@ bool nl_saved_job_ok(const Job *job, char why[NL_SAVED_JOB_WHY]) {
     }
     if (line != NULL && has_any_placeholder(job, line)) {
         return set_reason(
-            why, "a shell would execute the parameter's value: write sh -c 'ls \"$1\"' sh {NAME}");
+            why,
+            "a shell would execute the parameter's value: write sh -c 'ls \"$1\"' sh {NAME}; "
+            "if ${NAME} is the shell's own variable, write $NAME");
+    }
+    if (has_any_placeholder(job, job->selection) ||
+        strstr(job->selection, NL_PARAM_PREFIX) != nullptr) {
+        return set_reason(why,
+                          "a parameter is not replaced in the selector '%.200s'; select all hosts "
+                          "that the job may use, and choose among them with nodelink job run NAME "
+                          "AGENTS",
+                          job->selection);
     }
     for (size_t i = 0; i < job->n_parameters; i++) {
         if (!validate_parameter(job, i, why)) {
@@ -451,6 +509,27 @@ static bool validate_variable_value(const Job *job, const Parameter *p, const ch
     return true;
 }
 
+static bool turns_off(const Nodelink__V1__TaskSpec *spec, enum nl_mistake_rule rule) {
+    for (size_t i = 0; i < spec->n_no_warn; i++) {
+        if (strcmp(spec->no_warn[i], nl_mistake_rule_name(rule)) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// Only the job's author can turn this rule off, because it protects the hosts from the caller.
+static bool program_executes_value(const Job *job, const Parameter *p) {
+    for (size_t i = 0; !turns_off(job->spec, NL_RULE_PARAMETER_AS_CODE) && i < COMMANDS; i++) {
+        const Nodelink__V1__TaskSpec *spec = command_at(job, i);
+        if (spec != nullptr && !turns_off(spec, NL_RULE_PARAMETER_AS_CODE) &&
+            nl_command_executes_parameter(spec, p->name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool validate_value(const Job *job, const Parameter *p, const char *value,
                            char why[NL_SAVED_JOB_WHY]) {
     if (value == NULL) {
@@ -475,6 +554,13 @@ static bool validate_value(const Job *job, const Parameter *p, const char *value
             "save the job with a list of choices",
             job->name, p->name);
     }
+    if (!is_trusted(p, value) && program_executes_value(job, p)) {
+        return set_reason(why,
+                          "job %s: a program would run the value of %s as code; ask an "
+                          "administrator to save the job with a list of choices "
+                          "[parameter-as-code]",
+                          job->name, p->name);
+    }
     if (is_mistaken_for_variable(job, p)) {
         return set_reason(why,
                           "job %s: parameter %s would replace the braces in the script's ${%s}; "
@@ -490,10 +576,21 @@ static bool validate_value(const Job *job, const Parameter *p, const char *value
 
 static bool validate_values(const Job *job, const Nodelink__V1__TaskSpec *asked,
                             char why[NL_SAVED_JOB_WHY]) {
+    bool allows_empty =
+        turns_off(asked, NL_RULE_EMPTY_VALUE) || turns_off(job->spec, NL_RULE_EMPTY_VALUE);
     for (size_t i = 0; i < asked->n_job_parameters; i++) {
         const char *key = asked->job_parameters[i]->key;
-        if (find_parameter(job, key, strlen(key)) == NULL) {
+        const Parameter *p = nl_saved_job_parameter(job, key);
+        if (p == nullptr) {
             return set_reason(why, "job %s has no parameter %.64s", job->name, key);
+        }
+        if (asked->job_parameters[i]->value[0] == '\0' && !allows_empty &&
+            !nl_parameter_may_be_empty(p)) {
+            return set_reason(why,
+                              "job %s: the parameter %s is empty, as if a variable was not set; "
+                              "give it a value, or if this is intended, add --no-warn empty-value "
+                              "(in YAML and JSON, the list no_warn) [empty-value]",
+                              job->name, key);
         }
         for (size_t k = 0; k < i; k++) {
             if (strcmp(asked->job_parameters[k]->key, key) == 0) {
@@ -515,10 +612,23 @@ static bool validate_values(const Job *job, const Nodelink__V1__TaskSpec *asked,
 static int substitute_parameters(const Job *job, const Nodelink__V1__TaskSpec *asked,
                                  const char *text, char **ret, char why[NL_SAVED_JOB_WHY]) {
     struct nl_buf out = {0};
-    const char *from = text, *at, *end;
+    const char *from = text, *at, *end = text;
     const Parameter *p;
+    bool is_script = text == nl_spec_script_argument(job->spec);
+    unsigned spellings[PARAMETERS_MAX] = {};
+    for (size_t i = 0; i < job->n_parameters && i < PARAMETERS_MAX; i++) {
+        spellings[i] =
+            is_script ? find_script_placeholders(job, job->parameters[i]) : BARE | AFTER_DOLLAR;
+    }
     int rv = NL_OK;
-    while (rv == NL_OK && (p = find_next_placeholder(job, from, &at, &end)) != NULL) {
+    while (rv == NL_OK && (p = find_next_placeholder(job, end, &at, &end)) != NULL) {
+        size_t i = 0;
+        while (i + 1 < PARAMETERS_MAX && job->parameters[i] != p) {
+            i++;
+        }
+        if ((spellings[i] & spelling_at(text, at)) == 0) {
+            continue;
+        }
         const char *value = nl_saved_job_value(p, asked);
         rv = nl_buf_append(&out, from, (size_t)(at - from));
         if (rv == NL_OK && out.len == 0 && value[0] == '-' && !is_trusted(p, value)) {

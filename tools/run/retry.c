@@ -112,6 +112,12 @@ static void inherit_command(Spec *spec, const Spec *old) {
     spec->job = old->job;
     spec->job_parameters = old->job_parameters;
     spec->n_job_parameters = old->n_job_parameters;
+    for (size_t i = 0; i < old->n_no_warn; i++) {  // an empty parameter is still intended
+        if (strcmp(old->no_warn[i], nl_mistake_rule_name(NL_RULE_EMPTY_VALUE)) == 0) {
+            spec->no_warn = &old->no_warn[i];
+            spec->n_no_warn = 1;
+        }
+    }
 }
 
 // The node fills in a job's command again, so only what the earlier request has set remains.

@@ -189,8 +189,8 @@ def test_apply_names_the_line(cluster: Cluster, tmp_path: pathlib.Path) -> None:
     refused = cluster.nl("apply", "-f", file, "--strict")
     assert refused.returncode == 2 and re.search(r"jobs.yaml:[46]: job typo", refused.stderr)
     assert cluster.nl("job", "show", "fine").returncode == 1
-    [warning] = cluster.json("apply", "-f", file, "--dry-run")["warnings"]
-    assert rules(warning) == ["parameter-spelling"]
+    refused = cluster.nl("apply", "-f", file, "--dry-run")
+    assert (refused.returncode, rules(refused.stderr)) == (2, ["parameter-spelling"])
 
 
 @pytest.mark.parametrize("name, code, expected", [
@@ -215,7 +215,7 @@ def test_http_returns_warnings_and_refuses_on_request(cluster: Cluster) -> None:
         ("POST", "/v1/runs?", {"selection": "a1,role=db", "spec": {"cmd": "id"}}, "wide-selector"),
         ("POST", "/v1/runs?dry-run=true&", {"agents": ["a1"], "spec": {"cmd": BASH_ONLY}},
          "bash-syntax"),
-        ("PUT", "/v1/jobs/x?dry-run=true&", {"cmd": "id", "env": ["VERSION="]}, "empty-value"),
+        ("PUT", "/v1/jobs/x?dry-run=true&", {"cmd": "deploy --version="}, "empty-value"),
         ("PUT", "/v1/groups/x?dry-run=true&", {"selection": "a*,env=prod"}, "wide-selector"),
         ("PUT", "/v1/schedules/x?dry-run=true&", schedule, "cron-escape"),
     ):

@@ -37,10 +37,13 @@ def test_a_secret_is_not_a_variable(c, command, line, warns):
     assert (result.returncode, "[secret-variable]" in result.stderr) == (0, warns), result.stderr
 
 
-def test_an_empty_value_in_a_file_gets_no_advice_about_the_shell(c, tmp_path):
-    (tmp_path / "env").write_text("PASSWORD=\n")
-    warning = c.nl("run", "a1", "--env-file", tmp_path / "env", "--", "true").stderr
-    assert "--env-file" in warning and "shell" not in warning
+def test_an_empty_variable_gets_a_warning_only_in_a_flag(c, tmp_path):
+    (tmp_path / "env").write_text("OPTIONS=\n")
+    for command in (["run", "a1"], ["job", "set", "env"], ["job", "edit", "env"]):
+        done = c.nl(*command, "--strict", "--env-file", tmp_path / "env", "--", "true")
+        assert done.returncode == 0 and "warning" not in done.stderr, done.stderr
+        done = c.nl(*command, "--env", "OPTIONS=", "--", "true")
+        assert done.returncode == 0 and "[empty-value]" in done.stderr, done.stderr
 
 
 @pytest.mark.parametrize("line", ['v=$NODELINK_PARAM_V; [[ "$v" -gt 1 ]]',
@@ -65,7 +68,7 @@ def test_an_uploaded_script_gets_only_single_words(c):
     assert "too long to be checked" in c.nl("job", "run", "long", "v=a b").stderr
 
 
-@pytest.mark.parametrize("command, warns", [
+@pytest.mark.parametrize("command, refused", [
     ("python3 -c print({v})", True),
     ("sudo -u app /usr/bin/python3 -u -c print({v})", True),
     ("perl -e 1; -ne print({v})", True),
@@ -78,10 +81,10 @@ def test_an_uploaded_script_gets_only_single_words(c):
     ("python3 deploy.py -c {v}", False),
     ("grep -e {v} log", False),
 ])
-def test_a_parameter_in_code_gets_a_warning(c: Cluster, command: str, warns: bool) -> None:
+def test_a_parameter_in_code_is_refused(c: Cluster, command: str, refused: bool) -> None:
     job = ["job", "set", "code", "--on", "a1", "--param", "v"]
     saved = c.nl(*job, "--all-values", "--", *command.split())
-    assert (saved.returncode, "[parameter-as-code]" in saved.stderr) == (0, warns), saved.stderr
+    assert (saved.returncode, "[parameter-as-code]" in saved.stderr) == (2 * refused, refused)
     assert c.nl(*job, "--choice", "v=1", "--strict", "--", *command.split()).returncode == 0
 
 

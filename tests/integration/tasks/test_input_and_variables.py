@@ -205,7 +205,7 @@ def test_script_job_with_checks_schedule_and_retry(cluster, tmp_path):
     ok(cluster, "schedule", "remove", "nightly")
     assert saved(tmp_path)["log"].splitlines() == [
         "full $(id) r2", "verify full $(id) r2", "new /a b r2", "verify new /a b r2"]
-    refused(cluster, 1, 'write "$NODELINK_PARAM_LEVEL"', "job", "set", "bad", "--choice",
+    refused(cluster, 2, 'write "$NODELINK_PARAM_LEVEL"', "job", "set", "bad", "--choice",
             "level=a,b", "--", "-", input="#!/bin/sh\necho {level}\n")
 
 

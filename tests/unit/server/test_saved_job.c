@@ -20,6 +20,8 @@ static const char WRAPPER[] = NL_SCRIPT_FROM_ARGUMENT;
 // The argv that `job set -- -` creates for a bash script.
 #define SCRIPT(text) \
     { "/bin/sh", "-c", WRAPPER, "script", text, "/bin/bash" }
+#define PYTHON(text) \
+    { "/bin/sh", "-c", WRAPPER, "script", "#!/bin/python3\n" text, "/bin/python3" }
 // A shell line, which has no argv.
 #define LINE(text) \
     { NULL, text }
@@ -85,6 +87,19 @@ static void test_what_can_be_one(void **state) {
         {{SCRIPT("ls {d} /srv/${d}"), {{"d", NULL, "a", "b"}}}, "the script's ${d}"},
         {{SCRIPT("ls {d} ${dir} $d"), {{"d", NULL, "a", "b"}}}, NULL},
         {{LINE("ls"), {{"d"}}}, "not used by the command"},
+        {{{"/opt/deploy"}, {{"d"}}}, NULL},
+        {{LINE("cd /srv && make install"), {{"d"}}}, NULL},
+        {{{"/opt/deploy", "{dri}"}, {{"dir"}}}, "not used by the command"},
+        {{{"/opt/deploy", ""}, {{"d"}}}, "not used by the command"},
+        {{LINE("/opt/deploy "), {{"d"}}}, "not used by the command"},
+        {{LINE("/opt/stop; rm -rf /releases/"), {{"d"}}}, "not used by the command"},
+        {{{"sh", "-c", "systemctl stop app-"}, {{"d"}}}, "not used by the command"},
+        {{{"/opt/deploy"}, {{"a.b"}, {"a-b"}}}, "have the same variable"},
+        {{SCRIPT("d=\"$NODELINK_PARAM_D\"; ls \"${d}\""), {{"d"}}}, NULL},
+        {{SCRIPT("d=\"$NODELINK_PARAM_D\"; ls {d}"), {{"d"}}}, "the script would execute"},
+        {{PYTHON("d = environ['NODELINK_PARAM_D']; f'{d}'"), {{"d"}}}, NULL},
+        {{PYTHON("d = '{d}'"), {{"d"}}}, "the script would execute"},
+        {{LINE("sed \"s/{{d}}/$NODELINK_PARAM_D/\" f"), {{"d"}}}, NULL},
         {{SCRIPT("ls \"$NODELINK_PARAM_D\""), {{"d"}}}, NULL},
         {{LINE("ls \"$NODELINK_PARAM_MY_DIR\""), {{"my-dir"}}}, NULL},
         {{LINE("d=$NODELINK_PARAM_D; ls \"${d}\""), {{"d"}}}, NULL},
@@ -116,13 +131,29 @@ static const struct {
     {{{"ls", "{d}"}, {{"d"}}}, {"e", "1"}, "job j has no parameter e"},
     {{{"ls", "{d}"}, {{"d"}}}, {"d", "1", "d", "2"}, "job j: d is given twice"},
     {{{"ls", "{d}"}, {{"d"}}}, {"d", "{d}{e}"}, "[ls][{d}{e}]"},
-    {{{"cp", "{a}{b}", "x{b}/{a}{c}"}, {{"a"}, {"b"}}}, {"a", "1", "b", ""}, "[cp][1][x/1{c}]"},
+    {{{"cp", "{a}{b}", "x{b}/{a}{c}"}, {{"a"}, {"b", ""}}}, {"a", "1", "b", ""}, "[cp][1][x/1{c}]"},
     {{{"tar", "{d}"}, {{"d"}}},
      {"d", "--to-command=id"},
      "job j: d can't begin with '-': the command would treat it as an option"},
-    {{{"tar", "{a}{b}"}, {{"a"}, {"b"}}},
+    {{{"tar", "{a}{b}"}, {{"a", ""}, {"b"}}},
      {"a", "", "b", "-x"},
      "job j: b can't begin with '-': the command would treat it as an option"},
+    {{{"ls", "/a/{d}"}, {{"d", "x"}}},
+     {"d", ""},
+     "job j: the parameter d is empty, as if a variable was not set; give it a value, or if this "
+     "is intended, add --no-warn empty-value (in YAML and JSON, the list no_warn) [empty-value]"},
+    {{{"python3", "-c", "print({n})"}, {{"n", "1"}}},
+     {"n", "2"},
+     "job j: a program would run the value of n as code; ask an administrator to save the job "
+     "with a list of choices [parameter-as-code]"},
+    {{{"python3", "-c", "print({n})"}, {{"n", "1"}}}, {NULL}, "[python3][-c][print(1)]"},
+    {{{"/opt/deploy"}, {{"d", "a b"}}}, {NULL}, "[/opt/deploy]<NODELINK_PARAM_D=a b>"},
+    {{{"/opt/deploy"}, {{"d"}}},
+     {"d", "-x"},
+     "job j: d can't begin with '-': the command would treat it as an option"},
+    {{SCRIPT("d={d}; ls ${d} {e}"), {{"d", NULL, "a"}, {"e", NULL, "b"}}},
+     {"d", "a", "e", "b"},
+     "[/bin/sh][-c][" NL_SCRIPT_FROM_ARGUMENT "][script][d=a; ls ${d} b][/bin/bash]"},
     {{{"tar", "-C{d}"}, {{"d"}}}, {"d", "-x"}, "[tar][-C-x]"},
     {{{"ls", "{d}"}, {{"d", NULL, "-l", "-a"}}}, {"d", "-l"}, "[ls][-l]"},
     {{{"ls", "{d}"}, {{"d", NULL, "-l", "-a"}}}, {"d", "-R"}, "job j: d must be one of -l, -a"},
