@@ -299,14 +299,13 @@ static bool silence(json_t *rules, enum nl_mistake_rule rule) {
 
 static json_t *build_spec(const struct nl_crontab_import *import, const struct nl_crontab_line *job,
                           const char *user) {
-    bool is_root = strcmp(user, "root") == 0, has_empty_value = false;
+    bool is_root = strcmp(user, "root") == 0;
     json_t *variables = merge_variables(import, is_root), *value;
     json_t *spec = json_object(), *env = json_array(), *no_warn = json_array();
     const char *shell = get_variable(import, "SHELL"), *name;
     const char *home = json_string_value(json_object_get(variables, "HOME"));
     bool ok = variables != NULL && json_object_set_new(spec, "cmd", build_command(job)) == 0;
     json_object_foreach(variables, name, value) {
-        has_empty_value = has_empty_value || json_string_length(value) == 0;
         ok = ok &&
              json_array_append_new(env, json_sprintf("%s=%s", name, json_string_value(value))) == 0;
     }
@@ -317,7 +316,6 @@ static json_t *build_spec(const struct nl_crontab_import *import, const struct n
     ok = ok && (home == NULL || set_text(spec, "working_dir", home));
     ok = ok && json_object_set(spec, "env", env) == 0;
     ok = ok && (!has_escape || silence(no_warn, NL_RULE_CRON_ESCAPE));
-    ok = ok && (!has_empty_value || silence(no_warn, NL_RULE_EMPTY_VALUE));
     ok = ok && (json_array_size(no_warn) == 0 || json_object_set(spec, "no_warn", no_warn) == 0);
     json_decref(variables);
     json_decref(env);

@@ -418,6 +418,7 @@ static int run_parsed(struct nl_cli *cli, const struct nl_command *command,
     rc = rc == NL_EXIT_OK ? nl_warnings_setup(cli) : rc;
     rc = rc == NL_EXIT_OK ? nl_flags_refuse_empty(cli, operands) : rc;
     rc = rc == NL_EXIT_OK && !command->local ? nl_target_load(cli) : rc;
+    rc = rc == NL_EXIT_OK ? nl_flags_check_env(cli, operands) : rc;
     rc = rc == NL_EXIT_OK ? nl_flags_check_repeats(cli, operands, repeats) : rc;
     rc = rc == NL_EXIT_OK ? nl_flags_join_checks(cli, operands, options, &checks) : rc;
     if (rc == NL_EXIT_OK && !command->local) {

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/base/text.h"
+#include "common/mistakes/command_parameters.h"
 #include "tools/core/warnings.h"
 
 static bool is_edit_command(const struct nl_command *command) {
@@ -36,6 +37,19 @@ int nl_flags_refuse_empty(const struct nl_cli *cli, const struct nl_operands *op
             is_inherited ? name : "");
     }
     return NL_EXIT_OK;
+}
+
+int nl_flags_check_env(const struct nl_cli *cli, const struct nl_operands *operands) {
+    struct nl_cli reporter = *cli;  // the command can have an empty value too
+    struct nl_mistakes found = nl_warnings_begin(cli);
+    // In a container, an empty value is the usual way to clear a variable of the image.
+    bool is_docker = nl_text_starts_with(cli->command->name, "docker ");
+    for (size_t i = 0; !is_docker && i < operands->n_flags; i++) {
+        if (strcmp(operands->flags[i].name, "env") == 0 && operands->flags[i].value != nullptr) {
+            nl_mistakes_of_env_flag(operands->flags[i].value, &found);
+        }
+    }
+    return found.count > 0 ? nl_warnings_report(&reporter, &found, NL_WARN_OF_SAVE) : NL_EXIT_OK;
 }
 
 // ---- repeated checks -----------------------------------------------------------

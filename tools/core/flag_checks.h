@@ -10,6 +10,8 @@ extern const char *const NL_REMOVABLE_FLAGS[];
 
 // Refuses an empty value, which usually comes from an unset variable, except for NL_ARG_TEXT.
 int nl_flags_refuse_empty(const struct nl_cli *cli, const struct nl_operands *operands);
+// Applies the rule empty-value to --env NAME=.
+int nl_flags_check_env(const struct nl_cli *cli, const struct nl_operands *operands);
 // Applies the rule repeated-flag.
 int nl_flags_check_repeats(struct nl_cli *cli, const struct nl_operands *operands,
                            const struct nl_arg_repeats *repeats);

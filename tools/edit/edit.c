@@ -7,6 +7,7 @@
 
 #include "common/base/err.h"
 #include "common/config/value.h"
+#include "common/mistakes/command_parameters.h"
 #include "common/proto/context_env.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
@@ -287,7 +288,9 @@ static int check_large_script(const struct nl_edit *edit, const Nodelink__V1__Jo
         nl_context_name(NL_PARAM_PREFIX, name, variable);
         snprintf(entries[i], sizeof entries[i], "%s=", variable);
         env[i] = entries[i];
-        if (has_placeholder(edit->script.text, name)) {
+        bool is_own = strstr(edit->script.text, variable) != nullptr &&
+                      nl_script_formats_variable(edit->script.text, name);
+        if (!is_own && has_placeholder(edit->script.text, name)) {
             rc = nl_cli_usage(edit->cli,
                               "parameter %s: {%s} is not replaced in a script of more than 120 "
                               "KiB; read the variable %s instead",

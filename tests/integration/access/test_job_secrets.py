@@ -131,7 +131,8 @@ def test_a_parameter_cannot_select_the_program(c: Cluster) -> None:
 
     assert f"reads {V}" in save(*SECRET, "--choice", "v=a,b", "--", "echo", "{v}", input="x")
     assert "could select" in save(*SECRET, "-p", "v", "--", f"{V} {DB}", input="x")
-    assert "in verify" in save(*SECRET, "-p", "v", "--verify", f"eval {V}", "--", "id", input="x")
+    assert "in verify" in save(*SECRET, "-p", "v", "--verify", f"eval {V}", "--no-warn",
+                               "parameter-as-code", "--", "id", input="x")
     save("-p", "v", "--", "-", input=f"#!/bin/bash\n{V} x\n", code=0)
     assert "could select" in told(c, "job", "edit", "j", *SECRET, input="x", code=1)
     save(*SECRET, "--choice", "v=/bin/cat", "--", f"{V} {DB}", input="x", code=0)

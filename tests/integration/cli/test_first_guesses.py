@@ -125,7 +125,7 @@ def test_the_hint_for_a_choice_in_an_sh_script_works(cluster: Cluster) -> None:
     save = ["job", "set", "pick", "--choice", "env=a,b", "--", "-"]
     for guess in ("{env}", "$env", "${env}"):
         done = cluster.nl(*save, input=f"#!/bin/sh\necho {guess}\n")
-        assert done.returncode == 1 and 'write "$NODELINK_PARAM_ENV"' in done.stderr, done
+        assert done.returncode == 2 and 'write "$NODELINK_PARAM_ENV"' in done.stderr, done
     ok(cluster, *save, input='#!/bin/sh\necho "$NODELINK_PARAM_ENV"\n')
     assert ok(cluster, "job", "run", "pick", "a1", "env=b").stdout == "b\n"
 

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "common/mistakes/command.h"
+#include "common/mistakes/command_parameters.h"
 #include "common/proto/display.h"
 #include "common/proto/messages.h"
 #include "tests/unit/mistakes/spec.h"
@@ -272,6 +273,7 @@ static void parameter_spelling(void **state) {
         {"ls {dir}", HARMFUL, "write \"$NODELINK_PARAM_DIR\""},
         {"ls \"$dir\"", HARMFUL, "$dir does not"},
         {"ls $NODELINK_PARAM_dir", HARMFUL, "write \"$NODELINK_PARAM_DIR\""},
+        {"sed \"s/{{dir}}/$NODELINK_PARAM_DIR/\" f", MINOR, "{{dir}} does not"},
         {"ls $APP_NAME", HARMFUL, "write \"$NODELINK_PARAM_APP_NAME\""},
         {"argv:sh -c `ls $dir` sh {dir}", HARMFUL, "write \"$NODELINK_PARAM_DIR\""},
     };
@@ -302,6 +304,28 @@ static void parameter_spelling(void **state) {
     spec.n_env = 0;
     spec.working_dir = nl_message_text("/srv/{dir}");
     expect_spec(&spec, example_job(), NL_RULE_PARAMETER_SPELLING, HARMFUL, "{dir} in the work");
+}
+
+static void parameter_as_code(void **state) {
+    (void)state;
+    static const struct mistake_case WRONG[] = {
+        {"argv:python3 -c print({dir})", HARMFUL, "--choice"},
+        {"python3 -c \"print($NODELINK_PARAM_DIR)\"", HARMFUL, "parameter dir"},
+        {"eval \"${NODELINK_PARAM_DIR}\"", HARMFUL, "parameter dir"},
+        {"sudo sh -c \"ls $NODELINK_PARAM_DIR\"", HARMFUL, "parameter dir"},
+        {"ssh db ls \"$NODELINK_PARAM_DIR\"", HARMFUL, "parameter dir"},
+        {"case \"$NODELINK_PARAM_DIR\" in a|b) ssh db ls \"$NODELINK_PARAM_DIR\";; esac", MINOR,
+         "parameter dir"},
+    };
+    static const char *const CORRECT[] = {
+        "sh -c 'ls \"$NODELINK_PARAM_DIR\"'",
+        "sh -c 'ls \"$1\"' sh \"$NODELINK_PARAM_DIR\"",
+        "python3 -c 'import sys' \"$NODELINK_PARAM_DIR\"",
+        "ssh \"$NODELINK_PARAM_NAME\" uptime",
+        "eval \"$(ssh-agent)\"; make \"DIR=$NODELINK_PARAM_DIR\"",
+    };
+    expect_all(NL_RULE_PARAMETER_AS_CODE, WRONG, COUNT(WRONG), example_job());
+    expect_correct(CORRECT, COUNT(CORRECT), example_job());
 }
 
 static void empty_value(void **state) {
@@ -346,17 +370,16 @@ static void empty_value(void **state) {
 
 static void empty_settings(void **state) {
     (void)state;
-    char *env[] = {nl_message_text("A=b="), nl_message_text("http_proxy="),
-                   nl_message_text("VERSION=")};
-    Nodelink__V1__TaskSpec spec = spec_of("deploy");
-    spec.env = env;
-    spec.n_env = 2;
-    expect_none(&spec, NULL);
-    spec.n_env = 3;
-    expect_spec(&spec, NULL, NL_RULE_EMPTY_VALUE, MINOR, "variable VERSION");
+    struct nl_mistakes found = {};
+    nl_mistakes_of_env_flag("A=b=", &found);
+    nl_mistakes_of_env_flag("http_proxy=", &found);
+    assert_int_equal(found.count, 0);
+    nl_mistakes_of_env_flag("VERSION=", &found);
+    assert_int_equal(found.items[0].level, MINOR);
+    assert_non_null(strstr(found.items[0].text, "variable VERSION"));
 
     Nodelink__V1__Label value = NODELINK__V1__LABEL__INIT, *values[] = {&value};
-    spec = spec_of("");
+    Nodelink__V1__TaskSpec spec = spec_of("");
     spec.job_parameters = values;
     spec.n_job_parameters = 1;
     value.key = nl_message_text("dir");
@@ -375,6 +398,7 @@ int main(void) {
         cmocka_unit_test(no_shell_is_often_right),
         cmocka_unit_test(cron_escape),
         cmocka_unit_test(parameter_spelling),
+        cmocka_unit_test(parameter_as_code),
         cmocka_unit_test(empty_value),
         cmocka_unit_test(empty_settings),
     };

@@ -259,8 +259,7 @@ static void yaml_has_crons_defaults_and_the_comments(void **state) {
                         "        cat\n"
                         "      shell: /bin/bash\n"
                         "      as_user: ann\n"
-                        "      env: [SHELL=/bin/bash, 'PATH=/usr/bin:/bin', MAILTO=]\n"
-                        "      no_warn: [empty-value]\n");
+                        "      env: [SHELL=/bin/bash, 'PATH=/usr/bin:/bin', MAILTO=]\n");
     free(yaml);
     nl_crontab_import_close(&import);
 }
