@@ -2,12 +2,14 @@
 #include "common/mistakes/command.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/mistakes/command_rules.h"
 #include "common/proto/display.h"
 #include "common/shell/bash.h"
 #include "common/shell/interpreter.h"
+#include "common/shell/line_ends.h"
 
 enum { SECRETS_MAX = 64 };  // a request with more is refused
 
@@ -38,6 +40,18 @@ static void check_bash_syntax(const struct nl_command_check *check, const char *
                       bash->silent ? NL_MISTAKE_HARMFUL : NL_MISTAKE_MINOR, fix,
                       "the command asks for sh, but %s needs bash; where sh is dash, it %s",
                       bash->syntax, bash->effect);
+}
+
+static void check_line_endings(const struct nl_command_check *check, const char *text) {
+    char *copy = strstr(text, "\r\n") != NULL ? strdup(text) : NULL;
+    if (copy != NULL && nl_script_has_stray_return(copy)) {
+        nl_command_report(
+            check, NL_RULE_LINE_ENDINGS, NL_MISTAKE_HARMFUL,
+            "remove them with sed 's/\\r$//', or quote an intended one",
+            "the command has Windows line endings, which add a carriage return to the "
+            "last word of a line");
+    }
+    free(copy);
 }
 
 // systemd restarts only the user space then, and the boot ID belongs to the kernel.
@@ -243,5 +257,6 @@ void nl_mistakes_of_command(const Nodelink__V1__TaskSpec *spec,
                       nl_interpreter_of(form->text, &line) || form->kind == NL_COMMAND_SCRIPT
                           ? "start the script with #!/bin/bash"
                           : "use --shell bash (shell: bash in YAML and HTTP)");
+    check_line_endings(&check, form->text);
     walk_text(&check, form->text, 0);
 }

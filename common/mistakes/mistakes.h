@@ -67,13 +67,13 @@ static_assert(NL_RULE_COUNT < 64, "a set of rules has a bit for each");
 
 // The rules about one change or one call of the client. --no-warn does not store them in a
 // definition, where they would stay off for later changes.
-#define NL_RULES_NOT_STORED                                                        \
-    (NL_RULE_BIT(NL_RULE_LOST_SECRETS) | NL_RULE_BIT(NL_RULE_MISSING_SECRETS) |    \
-     NL_RULE_BIT(NL_RULE_LOST_LIMIT) | NL_RULE_BIT(NL_RULE_BROKEN_DEPENDENT) |     \
-     NL_RULE_BIT(NL_RULE_LABEL_LIST) | NL_RULE_BIT(NL_RULE_LINE_ENDINGS) |         \
-     NL_RULE_BIT(NL_RULE_UNKNOWN_VARIABLE) | NL_RULE_BIT(NL_RULE_OUTDATED_RETRY) | \
-     NL_RULE_BIT(NL_RULE_MISSING_UNIT) | NL_RULE_BIT(NL_RULE_NESTED_COPY) |        \
-     NL_RULE_BIT(NL_RULE_REPEATED_FLAG) | NL_RULE_BIT(NL_RULE_TASK_LABEL))
+#define NL_RULES_NOT_STORED                                                     \
+    (NL_RULE_BIT(NL_RULE_LOST_SECRETS) | NL_RULE_BIT(NL_RULE_MISSING_SECRETS) | \
+     NL_RULE_BIT(NL_RULE_LOST_LIMIT) | NL_RULE_BIT(NL_RULE_BROKEN_DEPENDENT) |  \
+     NL_RULE_BIT(NL_RULE_LABEL_LIST) | NL_RULE_BIT(NL_RULE_UNKNOWN_VARIABLE) |  \
+     NL_RULE_BIT(NL_RULE_OUTDATED_RETRY) | NL_RULE_BIT(NL_RULE_MISSING_UNIT) |  \
+     NL_RULE_BIT(NL_RULE_NESTED_COPY) | NL_RULE_BIT(NL_RULE_REPEATED_FLAG) |    \
+     NL_RULE_BIT(NL_RULE_TASK_LABEL))
 
 enum nl_mistake_level {
     NL_MISTAKE_MINOR,    // harmless, or only a guess: a warning, which strict mode refuses

@@ -61,6 +61,10 @@ static struct findings scan_line_ends(char *script) {
     return found;
 }
 
+bool nl_script_has_stray_return(char *script) {
+    return scan_line_ends(script).in_argument;
+}
+
 static bool has_only_crlf(const char *script) {
     for (const char *at = script; (at = strchr(at, '\n')) != NULL; at++) {
         if (at == script || at[-1] != '\r') {

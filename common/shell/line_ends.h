@@ -13,4 +13,8 @@ enum nl_line_ends {
 // has one, or a shell would look for a program whose name ends with one.
 enum nl_line_ends nl_script_convert_line_ends(char *script);
 
+// Returns whether a shell would add the CR of a line ending to a program or to an argument. The
+// text is unchanged afterwards.
+bool nl_script_has_stray_return(char *script);
+
 #endif

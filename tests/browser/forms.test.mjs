@@ -77,14 +77,14 @@ test("the YAML of a form is what saving stores, and includes its confirmations",
   nl(["job", "set", "open", "--on", "a1", "--", "true"]);
   const page = await tab("#/jobs/open/edit");
   await field(page, "Allowed hosts").fill("");
-  await field(page, "Command").fill("echo 'no: #1'\necho <b>&>/dev/null");
+  await field(page, "Command").fill("echo 'no: #1'\nsh -c 'echo <b>|& cat >/dev/null'");
   await page.getByText("Show as YAML").click();
   const yaml = page.getByRole("region", { name: "YAML" }).filter({ hasText: "/dev/null" });
   await page.getByRole("region", { name: "Preview" }).getByText("bash-syntax").waitFor();
   withInput(await yaml.textContent(), "apply", "-f", "-");
   assert.deepEqual(exported("jobs", "open"), {
     name: "open",
-    cmd: "echo 'no: #1'\necho <b>&>/dev/null",
+    cmd: "echo 'no: #1'\nsh -c 'echo <b>|& cat >/dev/null'",
   });
 });
 

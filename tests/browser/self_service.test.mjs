@@ -183,11 +183,12 @@ test("pauses a host, and edits a job and a schedule after showing the difference
 test("likely mistakes are shown before a run starts or a schedule is saved", async () => {
   const page = await tab("#/run?on=a1");
   const dialog = page.getByRole("dialog");
-  await page.getByLabel("Command", { exact: true }).fill("false &>/dev/null");
+  await page.getByLabel("Command", { exact: true }).fill("false |& cat");
+  await page.getByText("Shell options").click();
+  await page.getByLabel("Shell", { exact: true }).fill("sh");
   await button(page, "Preview").click();
   await dialog.filter({ hasText: /Likely mistake[^]*bash-syntax/ }).waitFor();
   await page.keyboard.press("Escape");
-  await page.getByText("Shell options").click();
   await page.getByLabel("Shell", { exact: true }).fill("bash");
   await button(page, "Preview").click();
   await dialog.filter({ hasText: /Shell\s*bash/ }).waitFor();
@@ -201,7 +202,7 @@ test("likely mistakes are shown before a run starts or a schedule is saved", asy
   await heading(page, "Edit schedule wide").waitFor();
   await unfold(page);
   await page.getByLabel("Warnings to turn off").fill("wide-selector");
-  await page.getByLabel("Command", { exact: true }).fill("date '+\\%u'");
+  await page.getByLabel("Command", { exact: true }).fill("backup 'db-\\%u'");
   await button(page, "Review").click();
   await dialog.filter({ hasText: /Likely mistake[^]*cron-escape/ }).waitFor();
   assert.equal(await dialog.getByText("Likely mistake").count(), 1);

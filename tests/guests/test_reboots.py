@@ -75,7 +75,7 @@ def test_a_power_cut_is_not_a_successful_reboot(lab: Lab, grace: str) -> None:
 def test_a_forced_reboot_inside_the_command_is_unknown(lab: Lab) -> None:
     lab.up()
     lab.new_host()
-    client = lab.begin("forced", "reboot -f", "--reboot")
+    client = lab.begin("forced", "reboot -f", "--reboot", "--no-warn", "forced-reboot")
     lab.assert_outcome(client, "unknown")
     wait_for_cause(lab, client, CRASH)
     assert not lab.journal.boots("forced-end")

@@ -310,7 +310,7 @@ static json_t *build_spec(const struct nl_crontab_import *import, const struct n
              json_array_append_new(env, json_sprintf("%s=%s", name, json_string_value(value))) == 0;
     }
     bool has_escape = strstr(job->command, "\\%") != NULL || strstr(job->input, "\\%") != NULL;
-    ok = ok && (strcmp(shell, DEFAULT_SHELL) == 0 || set_text(spec, "shell", shell));
+    ok = ok && set_text(spec, "shell", shell);
     // Without as_user, the schedule's owner needs no role with host_users.
     ok = ok && (is_root || set_text(spec, "as_user", user));
     ok = ok && (home == NULL || set_text(spec, "working_dir", home));

@@ -373,7 +373,8 @@ def test_a_rate_limited_request_is_not_repeated(cluster, tmp_path, agents):
 
 @pytest.mark.parametrize("before, command", [
     ("", "nodelink node add n2=127.0.0.1 --dir $DIR --secret-file $DIR/secret </dev/tty"),
-    ("set -m", "nodelink run a1,a2 -- 'touch started; [[ -e x ]]'"),  # as an interactive shell does
+    # An interactive shell sets -m too.
+    ("set -m", "nodelink run a1,a2 --shell sh -- 'touch started; [[ -e x ]]'"),
 ])
 def test_a_prompt_stops_the_loop(cluster, tmp_path, before, command):
     env = dict(cluster.env, DIR=str(cluster.dir))

@@ -120,7 +120,7 @@ def test_a_saved_job_keeps_running(f):
 def test_http_has_the_same_rules(f):
     assert http_rules(f, batches=[1, "50%", "100%"]) == ["unchecked-canary"]
     assert http_rules(f, stop_after=1) == ["single-batch"]
-    assert http_rules(f, spec={"cmd": "#!/bin/bash -e\ntrue"}) == ["ignored-interpreter"]
+    assert http_rules(f, spec={"cmd": "#!/bin/bash -e\ntrue"}) == []
     assert http_rules(f, spec={"script": "#!/bin/bash -e\ntrue"}, batches=[1, 2],
                       stop_after=1) == []
 
@@ -158,10 +158,12 @@ def test_a_retry_removes_a_setting_with_unset(f):
 
 
 @pytest.mark.parametrize("rule, flags, command", [
-    ("ignored-interpreter", [], "#!/bin/bash\ntrue"),
-    ("ignored-interpreter", [], "\n#!/bin/sh -e\ntrue"),
-    ("ignored-interpreter", ["--shell", "bash"], "#!/usr/bin/env bash -e\ntrue"),
-    ("ignored-interpreter", ["--verify", "#!/usr/bin/python3\ntrue"], "true"),
+    (None, [], "#!/bin/bash\ntrue"),
+    (None, [], "\n#!/bin/sh -e\ntrue"),
+    (None, ["--shell", "bash"], "#!/usr/bin/env bash -e\ntrue"),
+    (None, ["--verify", "#!/usr/bin/python3\ntrue"], "true"),
+    ("line-endings", [], "cd /srv\r\nls"),
+    (None, [], "printf 'GET /\r\n\r\n'"),
     (None, [], "#! /bin/sh \ntrue"),
     (None, ["--shell", "/bin/bash"], "#!/usr/bin/env bash\ntrue"),
     (None, [], "echo '#!/bin/bash -e'"),
@@ -177,8 +179,9 @@ def test_commands(f, rule, flags, command):
     name = new_id()
     save = ["job", "set", name, "--on", "role=none", *flags, "--", command]
     if rule is not None:
-        assert rules(f, "--strict", *save, code=2) == [rule]
-    assert rules(f, *save) == ([rule] if rule else [])
+        assert rules(f, *save, code=2) == [rule]
+        save = ["--no-warn", rule, *save]
+    assert rules(f, "--strict", *save) == []
 
 
 @pytest.mark.parametrize("rule, flags", [

@@ -19,7 +19,7 @@ from harness import BIN, DISTANT_CRON, ROOT, SLOW, Cluster
 from http_client import Api, Description
 from terminal import Terminal
 
-BASH_ONLY = "false &>/dev/null"
+BASH_ONLY = 'sh -c "true |& true" || true'  # a warning, because sh reports the error
 
 
 @pytest.fixture(scope="module")
@@ -146,11 +146,11 @@ def test_only_a_person_at_a_prompt_is_asked(cluster: Cluster, tmp_path: pathlib.
 
 
 def test_a_health_check_is_checked_like_its_command(cluster: Cluster) -> None:
-    rollout = ("run", "@web", "--strict", "--verify", BASH_ONLY, "--dry-run")
-    refused = cluster.nl(*rollout, "--", "true")
+    rollout = ("run", "@web", "--strict", "--verify", "false &>/dev/null", "--dry-run")
+    refused = cluster.nl(*rollout, "--shell", "sh", "--", "true")
     assert refused.returncode == 2 and "verify: " in refused.stderr
     assert rules(refused.stderr) == ["bash-syntax"]
-    ok(cluster, *rollout, "--shell", "bash", "--", "true")
+    ok(cluster, *rollout, "--", "true")
 
 
 @pytest.mark.parametrize("flag", ["--cwd", "--verify", "--idempotency-key"])

@@ -94,7 +94,9 @@ def test_flags(c: Cluster, rule: str, args: list[str]) -> None:
 
 def test_the_input_and_the_environment(c: Cluster) -> None:
     script = 'true\ntrue "$HOME"\r\n'
-    check_rule(c, "line-endings", ["run", "a1", "--", "-"], input=script)
+    refused = c.nl("run", "a1", *c.flags, "--", "-", input=script)
+    assert (refused.returncode, rules(refused.stderr)) == (2, {"line-endings"})
+    do(c, "run", "a1", *c.flags, "--no-warn", "line-endings", "--", "-", input=script)
     check_rule(c, "unknown-variable", ["run", "a1", "--", "true"], env={"NODELINK_STRCT": "1"})
 
 

@@ -94,7 +94,7 @@ def test_http_refuses_it(f):
     assert post(1, no_warn=["outdated-key"]).status == 200
 
 
-@pytest.mark.parametrize("command, flags, warns", [
+@pytest.mark.parametrize("command, flags, refused", [
     ("systemctl soft-reboot", ["--reboot"], True),
     ("apt-get upgrade -y && sudo /bin/systemctl --no-block soft-reboot", ["--reboot"], True),
     ("systemctl start soft-reboot.target", ["--reboot-if", "true"], True),
@@ -102,8 +102,9 @@ def test_http_refuses_it(f):
     ("systemctl status soft-reboot.target; systemctl reboot", ["--reboot"], False),
     ("echo systemctl soft-reboot", ["--reboot"], False),
 ])
-def test_a_soft_reboot_is_reported_with_reboot(f, command, flags, warns):
+def test_a_soft_reboot_is_refused_with_reboot(f, command, flags, refused):
     """Only previews and saves the command, which must never run."""
     for args in (["run", "a1", "--dry-run"], ["job", "set", new_id()]):
         done = f.nl(*args, *flags, "--", command)
-        assert done.returncode == 0 and ("[soft-reboot]" in done.stderr) == warns, done.stderr
+        assert ("[soft-reboot]" in done.stderr) == refused, done.stderr
+        assert done.returncode == (2 if refused else 0)

@@ -27,14 +27,15 @@ def test_job_set_names_the_line_of_an_unquoted_parameter(c):
 
 
 @pytest.mark.parametrize("command", [["run", "a1"], ["job", "set", "login", "--on", "a1"]])
-@pytest.mark.parametrize("line, warns", [
+@pytest.mark.parametrize("line, refused", [
     ('echo "$DB_PASS"', True),
     ('echo "$DB_PASSWORD" \'$DB_PASS\'', False),
     ('DB_PASS=$(cat "$NODELINK_SECRETS/DB_PASS"); echo "$DB_PASS"', False),
 ])
-def test_a_secret_is_not_a_variable(c, command, line, warns):
+def test_a_secret_is_not_a_variable(c, command, line, refused):
     result = c.nl(*command, "--secret", "DB_PASS=-", "--", line, input="pw")
-    assert (result.returncode, "[secret-variable]" in result.stderr) == (0, warns), result.stderr
+    assert ("[secret-variable]" in result.stderr) == refused, result.stderr
+    assert result.returncode == (2 if refused else 0)
 
 
 def test_an_empty_variable_gets_a_warning_only_in_a_flag(c, tmp_path):

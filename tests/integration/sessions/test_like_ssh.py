@@ -65,7 +65,6 @@ class Case:
     ssh: str = ""  # the line for ssh, if it needs another spelling
     hosts: tuple[str, ...] = ("a1",)  # ssh runs the line once for each
     selector: str = ""  # instead of `hosts`, for nodelink
-    differs: bool = True  # with a rule: the effect is not that of ssh
 
 
 BOTH = ("a1", "a2")
@@ -123,16 +122,18 @@ CASES = [
     Case("no-shell", "remote cat '~/app.conf'"),
     Case("no-shell", "remote ls '$HOME'"),
     Case("empty-value", 'remote ls "$UNSET"'),
-    # The account's shell is bash, and /bin/sh is not.
-    Case("bash-syntax", "remote 'false &>/dev/null'", code=1),
-    Case("bash-syntax", "remote 'source vars.sh; echo $COLOR'"),
-    Case("bash-syntax", "remote '[[ -d logs ]] && echo yes'"),
-    Case("bash-syntax", "remote 'mkdir -p srv/{bin,etc}'"),
-    Case("bash-syntax", "remote 'cp app.conf{,.bak}'"),
-    Case("bash-syntax", "remote 'grep -c a <<<abc'"),
-    Case("bash-syntax", "remote 'diff <(echo a) <(echo a) && echo equal'"),
-    Case("bash-syntax", "remote 'SHELL=/bin/bash; for i in {1..3}; do echo $i; done'"),
-    Case("cron-escape", "remote 'date -u -d @0 \"+\\%u\"'", differs=False),
+    # The account's shell is bash, which is also nodelink's default.
+    Case(SAME, "remote 'false &>/dev/null'", code=1),
+    Case(SAME, "remote 'source vars.sh; echo $COLOR'"),
+    Case(SAME, "remote '[[ -d logs ]] && echo yes'"),
+    Case(SAME, "remote 'mkdir -p srv/{bin,etc}'"),
+    Case(SAME, "remote 'cp app.conf{,.bak}'"),
+    Case(SAME, "remote 'grep -c a <<<abc'"),
+    Case(SAME, "remote 'diff <(echo a) <(echo a) && echo equal'"),
+    Case(SAME, "remote 'SHELL=/bin/bash; for i in {1..3}; do echo $i; done'"),
+    Case("cron-escape", "remote 'date -u -d @0 \"+\\%u\"'"),
+    Case("bash-syntax", "remote 'false &>/dev/null'", "--shell sh", code=1),
+    Case(SAME, r"""remote "echo 'a\\nb'" """),
     Case(SAME, "remote 'false &>/dev/null'", "--shell bash", code=1),
     Case(SAME, "remote 'source vars.sh; [[ $COLOR == b* ]] && mkdir {a,b}'", "--shell bash"),
     Case(SAME, "remote 'set -o pipefail; false | cat'", "--shell bash", code=1),
@@ -178,7 +179,7 @@ CASES = [
     Case(SAME, "remote 'test $NODELINK_AGENT_ID = a1'", hosts=BOTH, code=1),
     Case(SAME, f"remote 'echo {{1..3}} &>{OWN_FILE}'", "--shell bash", hosts=BOTH),
     Case(SAME, "remote 'echo $SITE'", "--login", hosts=BOTH),
-    Case("bash-syntax", "remote 'test -e healthy &>/dev/null'", hosts=BOTH, code=1),
+    Case(SAME, "remote 'test -e healthy &>/dev/null'", hosts=BOTH, code=1),
     Case("no-shell", "remote rm -f 'logs/*.gz'", hosts=BOTH),
     Case("ignored-input", f"remote 'cat >{OWN_FILE}' <new.conf", hosts=BOTH),
     Case("ignored-input", "remote bash -s <setup.sh", hosts=BOTH),
@@ -297,7 +298,7 @@ def test_same_effect_or_a_warning_first(machines: Machines, case: Case) -> None:
         assert "nodelink: warning: " not in ours.stderr
         assert ours == theirs, ours.stderr
         return
-    assert (ours != theirs) == case.differs, ours.stderr
+    assert ours != theirs, ours.stderr
     first = ours.stderr.partition("\n")[0]
     warned = first.startswith("nodelink: warning: ") and f"[{case.expect}]" in first
     refused = ours == Effect(2, [], untouched) and f"[{case.expect}]" in ours.stderr

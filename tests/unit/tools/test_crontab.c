@@ -238,6 +238,7 @@ static void yaml_has_crons_defaults_and_the_comments(void **state) {
                         "    missed: skip\n"
                         "    spec:\n"
                         "      cmd: run\n"
+                        "      shell: /bin/sh\n"
                         "      working_dir: /root\n"
                         "      env:\n"
                         "        - HOME=/root\n"
