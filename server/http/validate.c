@@ -3,12 +3,57 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/cluster.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
+#include "common/json/jwt_parts.h"
 #include "common/mistakes/mistakes.h"
 #include "common/proto/messages.h"
 #include "server/auth/auth.h"
 #include "server/http/call.h"
+
+// ---- a token in the URL ------------------------------------------------------
+
+// Returns 0 if the token, which must be authenticated, never expires.
+static uint64_t get_expiry_ms(const struct nl_server *server, const char *token) {
+    struct nl_who who;
+    nl_auth_who(server, token, &who);
+    if (who.kind != NL_WHO_USER) {
+        return 0;
+    }
+    if (who.token[0] != '\0') {
+        const struct nl_state *state = nl_cluster_state(server->cluster);
+        return nl_state_access(state, NL_ACCESS_TOKEN, who.token)->token->expires_ms;
+    }
+    json_t *claims = nl_jwt_unverified_claims(token);
+    double seconds = json_number_value(json_object_get(claims, "exp"));
+    json_decref(claims);
+    return seconds > 0 && seconds < UINT32_MAX ? (uint64_t)seconds * 1000 : 0;
+}
+
+// Proxies and browsers keep URLs, so a token in one must soon be worthless.
+static bool check_query_token(struct nl_http_request *request, const struct nl_server *server) {
+    enum { VALID_MS_MAX = 61 * 60 * 1000 };  // an hour, and a margin for clock differences
+    const char *token = nl_http_request_query(request, "access_token");
+    if (token == nullptr || token[0] == '\0' ||
+        (nl_http_request_flags(request) & NL_HTTP_QUERY_TOKEN) == 0) {
+        return true;  // the check of the route's parameters refuses these
+    }
+    if (nl_http_request_header(request, "Authorization") != nullptr) {
+        nl_http_refuse(request, "access_token cannot be combined with the header Authorization");
+        return false;
+    }
+    uint64_t expires_ms = get_expiry_ms(server, token);
+    if (expires_ms != 0 && expires_ms <= nl_auth_now_ms(server) + VALID_MS_MAX) {
+        return true;
+    }
+    nl_http_set_header(request, "WWW-Authenticate", "Bearer");
+    nl_http_fail(request, 401, "UNAUTHENTICATED",
+                 "send the header Authorization: Bearer TOKEN, or use a token from nodelink token "
+                 "create --expires 1h",
+                 "access_token must expire within an hour, because proxies may log the URL");
+    return false;
+}
 
 // ---- the body ----------------------------------------------------------------
 
@@ -150,5 +195,6 @@ int nl_http_add_no_warn(const struct nl_http_request *request, ProtobufCMessage 
 }
 
 bool nl_http_validate(struct nl_http_request *request, void *user) {
-    return check_body(request) && check_key(request, user) && check_no_warn(request);
+    return check_query_token(request, user) && check_body(request) && check_key(request, user) &&
+           check_no_warn(request);
 }

@@ -5,7 +5,7 @@ import jsonschema
 import pytest
 
 from harness import new_id, wait_for
-from http_client import Api, Description
+from http_client import Api, Description, url_token
 
 STATES = {"completed", "failed", "timed_out", "cancelled"}
 
@@ -139,7 +139,12 @@ def test_credentials(shared, api):
     good = api.token
     assert stranger.get(f"/v1/tasks?access_token={good}").status == 401
     stranger.token = ""
-    with stranger.events(f"/v1/events?access_token={good}") as stream:
+    brief = url_token(shared)
+    for lasting in (good, url_token(shared, "2h")):
+        reply = stranger.get(f"/v1/events?access_token={lasting}")
+        assert reply.status == 401 and b"within an hour" in reply.body
+    assert api.get(f"/v1/events?access_token={brief}").status == 400
+    with stranger.events(f"/v1/events?access_token={brief}") as stream:
         assert stream.response.status == 200
 
 

@@ -16,7 +16,7 @@ from backups import backup, by_recovery, by_restore
 from event_page import Page
 from event_streams import LINES, follow_up, kills, submit
 from harness import ROOT, SANITIZED, SLOW, Cluster, sha256, wait_for
-from http_client import Api, Description, Follower, Refused, check_versions
+from http_client import Api, Description, Follower, Refused, check_versions, url_token
 from node_control import data_dir
 
 
@@ -183,10 +183,11 @@ def test_a_browser_outlasts_the_loss_of_the_quorum():
     """EventSource by itself: a refusal as others get it would be its end."""
     with Cluster(agents=1, sets=["http-allow-origin=*"]) as cluster:
         task = submit(Api(cluster, "n1"), "echo on; sleep 600")
+        token = url_token(cluster)
         cluster.kill("n2")
         cluster.kill("n3")
         lost = time.monotonic()
-        with Page(cluster, task, alone=True) as page:
+        with Page(cluster, task, alone=True, token=token) as page:
             wait_for("n1 has no answer, for 20 s",
                      lambda: page.errors and time.monotonic() - lost > 20, 60)
             cluster.start("n2")

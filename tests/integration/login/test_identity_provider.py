@@ -41,6 +41,13 @@ def test_who_is_a_user_comes_in(cluster, provider):
     assert cluster.nl("user", "list", env=as_ann).returncode == 1
 
 
+def test_a_token_in_a_url_must_expire_soon(cluster, provider):
+    for lives, status in ((600, 404), (7200, 401)):
+        token = provider.token("ann@example.org", lives=lives)
+        reply = Api(cluster, "n1", "").get(f"/v1/tasks/none/events?access_token={token}")
+        assert (reply.status, b"within an hour" in reply.body) == (status, status == 401)
+
+
 def test_the_others_hear_why_not(cluster, provider):
     for token, why in (
         (provider.token("bob@example.org"), "bob@example.org is not a user of this cluster"),

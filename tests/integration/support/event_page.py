@@ -8,16 +8,18 @@ import subprocess
 import tempfile
 import threading
 
+from http_client import url_token
+
 HTML = pathlib.Path(__file__).with_name("event_page.html")
 
 
 class Page:
-    def __init__(self, cluster, task, alone=False, submit=None):
+    def __init__(self, cluster, task, alone=False, submit=None, token=None):
         self.names = cluster.names()
         self.config = {
             "nodes": [cluster.node(n)["url"] for n in self.names],
             "path": f"/v1/tasks/{task}/events",
-            "token": cluster.env["NODELINK_TOKEN"],
+            "token": token or url_token(cluster),
             "alone": alone,
             "submit": submit,
         }

@@ -260,6 +260,17 @@ class Description:
 # ---- server-sent events -------------------------------------------------------
 
 
+def url_token(cluster, expires="1h"):
+    """An administrator's token for the parameter access_token. The first node knows it."""
+    api = Api(cluster, cluster.names()[0])
+    assert api.ask("PUT", "/v1/users/reader", {"roles": ["admin"]}).status == 200
+    created = cluster.nl("token", "create", "--user", "reader", "--expires", expires)
+    assert created.returncode == 0, created.stderr
+    api.token = created.stdout.strip()
+    assert api.get("/v1/whoami").status == 200
+    return api.token
+
+
 class EventStream:
     """Iterates over (event, id, data) of one connection; `id` lines without data are kept."""
 
