@@ -46,7 +46,7 @@ class Client:
         self.words, self.log = words, store.dir / "client.log"
         self.file = cluster.dir / f"client-{name}.log"
         with open(self.file, "w") as file:
-            self.process = subprocess.Popen([cluster.bin / "nodelink", *words], env=cluster.env,
+            self.process = subprocess.Popen(cluster.client_command(*words), env=cluster.env,
                                             stdin=subprocess.DEVNULL, stdout=file, stderr=file)
 
     def __enter__(self) -> "Client":

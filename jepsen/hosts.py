@@ -137,6 +137,9 @@ class Hosts(Cluster):
         (entry / "cluster.conf").write_text("".join(f"{k} = {v}\n" for k, v in values.items()))
         self.env |= {"XDG_CONFIG_HOME": str(self.dir / CLIENT), "NODELINK_CLUSTER": "hosts"}
 
+    def client_command(self, *args: object) -> list[object]:
+        return super().client_command(*([] if self.certificates else ["--insecure"]), *args)
+
     # ---- start and stop
 
     def up(self) -> None:

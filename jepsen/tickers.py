@@ -58,7 +58,7 @@ class Tickers(contextlib.ExitStack):
         """Starts a reader. Returns the list to which it adds the arrival times."""
         times: list[int] = []
         addresses = self.cluster.servers(first=node)
-        argv = [self.cluster.bin / "nodelink", "task", "logs", "-f", task, "--addr", addresses]
+        argv = self.cluster.client_command("task", "logs", "-f", task, "--addr", addresses)
         process = subprocess.Popen(
             [*argv, "--timeout", "10m"], env=self.cluster.env, stdout=subprocess.PIPE
         )

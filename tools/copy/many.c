@@ -198,6 +198,7 @@ static size_t add_global_flags(const struct nl_cli *cli, char **args) {
     if (cli->insecure) {
         args[n++] = (char *)(uintptr_t) "--insecure";
     }
+    args[n++] = (char *)(uintptr_t) "--no-warn=unknown-variable";  // this process has checked them
     return n;
 }
 

@@ -80,7 +80,12 @@ def test_cpus_below_the_minimum_of_the_kernel(cluster, command):
 
 
 def test_several_labels_in_one_argument(cluster):
-    r = cluster.nl("agent", "label", "a1", "role=web; rack=7")
-    assert r.returncode == 0 and "is one label" in r.stderr, r
-    r = cluster.nl("agent", "label", "a1", "owners=ann,bob")
-    assert r.returncode == 0 and "is one label" not in r.stderr, r
+    def label(*words):
+        r = cluster.nl("agent", "label", "a1", *words)
+        assert r.returncode == 0 and "warning" not in r.stderr, r
+        return cluster.json("agent", "show", "a1")["labels"]
+
+    wanted = {"role": "web", "owners": "ann,bob", "rack": "7", "note": "a; b=c"}
+    assert wanted.items() <= label("role=web,owners=ann,bob, rack=7", "note=a; b=c").items()
+    changed = label("role-,rack=8,owners-")
+    assert changed["rack"] == "8" and not {"role", "owners"} & changed.keys()

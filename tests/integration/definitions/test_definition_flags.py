@@ -300,16 +300,14 @@ def test_an_interval_of_zero_is_no_interval(c: Cluster) -> None:
     assert c.json("schedule", "show", "zero", "--definition")["cron"] == DISTANT_CRON
 
 
-def test_edit_warns_about_milliseconds_without_a_unit(c: Cluster, tmp_path: pathlib.Path) -> None:
+def test_edit_refuses_milliseconds_without_a_unit(c: Cluster, tmp_path: pathlib.Path) -> None:
     x = Object(c, "schedule", tmp_path)
     before, edit = x.create([BASE["schedule"]]), ["schedule", "edit", "x"]
     for flag_name, value in ("--every", "600000"), ("--every", "86400000"), ("--timeout", "5000"):
-        done = c.nl(*edit, flag_name, value, "--strict")
+        done = c.nl(*edit, flag_name, value)
         assert done.returncode == 2 and "[missing-unit]" in done.stderr, done.stderr
     assert x.stored() == before
     for value in "600", "3600", "36000", "2592000", "600000s", "600000ms":
         do(c, *edit, "--every", value, "--strict")
-    done = c.nl(*edit, "--every", "600000")
-    assert done.returncode == 0 and "[missing-unit]" in done.stderr, done.stderr
     assert x.command("edit", "--every 900000 --strict --no-warn missing-unit") == (
         before | {"every_ms": 900000000})

@@ -139,7 +139,7 @@ def test_renewed_and_rotated_certificates_suit_a_slow_clock(
     renew_host()
     assert "less than a month old" in nodes.refused("cert", "rotate-ca", *directory)
     nodes.ok("cert", "rotate-ca", *directory, "--again")
-    assert "both CAs are trusted until" in nodes.ok("cert", "rotate-ca", *directory)
+    assert "the overlap lasts until" in nodes.refused("cert", "rotate-ca", *directory)
     assert "Only the new CA" in nodes.ok("cert", "rotate-ca", *directory, "--overlap", "0s")
     renew_host()  # it trusts only the old CA, so it needs the cross-signed certificate
     assert (host.conf.parent / "agent-ca.pem").read_text() == (
@@ -177,8 +177,8 @@ def test_dates_and_the_overlap_use_the_time_of_the_cluster(
     ca = x509.load_pem_x509_certificate((nodes.directory / "ca.pem").read_bytes())
     assert_issued_since(start, ca, 3650 * DAY_S)
     clock.shift(0)
-    assert "both CAs are trusted until" in cert(nodes, clock, "rotate-ca").stdout
-    assert json.loads(cert(nodes, clock, "rotate-ca", "-o", "json").stdout)["done"] == "nothing"
+    assert "the overlap lasts until" in cert(nodes, clock, "rotate-ca").stderr
+    assert json.loads(cert(nodes, clock, "rotate-ca", "-o", "json").stderr)["outcome"] == "failed"
     assert "Only the new CA" in cert(nodes, clock, "rotate-ca", "--overlap", "0s").stdout
 
 
@@ -193,7 +193,7 @@ def test_a_fast_clock_sets_no_dates_but_can_drop_the_old_ca(
 
     nodes.ok("cert", "rotate-ca", "--dir", nodes.directory, "--yes", "--again")
     moved = served(nodes)
-    assert "both CAs are trusted until" in cert(nodes, clock, "rotate-ca").stdout
+    assert "the overlap lasts until" in cert(nodes, clock, "rotate-ca").stderr
     dropped = cert(nodes, clock, "rotate-ca", "--overlap", "0s")
     assert "Only the new CA" in dropped.stdout and "this host's clock is" in dropped.stderr
     assert served(nodes).not_valid_after == moved.not_valid_after

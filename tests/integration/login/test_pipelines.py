@@ -250,7 +250,7 @@ def test_a_job_never_uses_a_saved_login(cluster, issuers, tmp_path):
     check_identity()
 
 
-def test_an_empty_variable_never_selects_the_login_of_a_job(cluster, issuers, sso, tmp_path):
+def test_an_empty_variable_never_selects_a_saved_login(cluster, issuers, sso, tmp_path):
     shared, done = log_in(cluster, tmp_path, issuers.github("site"))
     assert done.returncode == 0, done.stderr
     person, done = log_in(cluster, tmp_path, sso.id_token(**sso.claims))
@@ -258,9 +258,9 @@ def test_an_empty_variable_never_selects_the_login_of_a_job(cluster, issuers, ss
     name = shared.json("cluster", "list")[0]["name"]
     for variable in ("NODELINK_TOKEN", "NODELINK_GITHUB_AUDIENCE"):
         for command in (("whoami",), ("whoami", "--cluster", name), ("run", "a1", "--", "true")):
-            fails(shared.nl(*command, **{variable: ""}),
-                  f"{variable} is empty, and the saved login belongs to the CI identity", code=2)
-        assert ok(person.nl("whoami", **{variable: ""})) == "sam@example.org (operator)"
+            fails(shared.nl(*command, **{variable: ""}), f"{variable} is empty", code=2)
+        fails(person.nl("whoami", **{variable: ""}), f"{variable} is empty", code=2)
+    assert ok(person.nl("whoami")) == "sam@example.org (operator)"
     assert "#site " in ok(shared.nl("whoami"))
     assert GITLAB in ok(shared.nl("whoami", NODELINK_TOKEN=issuers.gitlab("site"),
                                   NODELINK_GITHUB_AUDIENCE=""))

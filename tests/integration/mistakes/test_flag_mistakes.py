@@ -44,10 +44,6 @@ def http_rules(f, **body):
 
 
 @pytest.mark.parametrize("rule, line", [
-    ("repeated-flag", "run a1 --verify false --verify true"),
-    ("repeated-flag", "run a1 --timeout 1m --timeout=2m"),
-    ("repeated-flag", "-o json run a1 -o table"),
-    ("repeated-flag", "job set twice --on a1 --on a2"),
     (None, "run a1 --timeout 1m --timeout 60s --cwd / --cwd / -e A=1 -e B=2 -n -n"),
     ("unchecked-canary", "run a* --batch 1,100%"),
     ("unchecked-canary", "run a* --batch 1,1,2 --pause 1ms --dry-run"),
@@ -76,19 +72,6 @@ def http_rules(f, **body):
 ])
 def test_flags(f, rule, line):
     expect(f, rule, *line.split(), "--", "true")
-
-
-def test_the_last_value_wins_and_no_value_is_printed(f):
-    done = f.nl("run", "a1", "--cwd", "/s3cret", "--cwd", "/", "--", "pwd")
-    assert done.stdout == "/\n" and "--cwd" in done.stderr and "s3cret" not in done.stderr
-    assert rules(f, "--strict", "agent", "list", "--limit", 5, "--limit", 6) == ["repeated-flag"]
-    assert rules(f, "task", "list", "--by", "ann", "--by", "bob", code=2) == []
-
-
-def test_a_download_reports_a_repeated_flag_once(f):
-    copy = ["cp", "--all", "--mode", "600", "--mode", "640", f":{f.journal}", f.folder / "to"]
-    assert rules(f, *copy) == ["repeated-flag"]
-    assert rules(f, *copy, "--no-warn", "repeated-flag", env={"NODELINK_STRICT": "1"}) == []
 
 
 def test_a_job_does_not_store_a_rule_of_the_command_line(f):
@@ -141,7 +124,7 @@ def test_a_retry_removes_a_setting_with_unset(f):
                  "--lock", lock, "--batch-by", "role", "--", "true")["run"]
     retry = ["run", "--retry-failed", run]
     for flag in ("verify", "lock", "batch-by", "notify"):
-        expect(f, "empty-value", *retry, "--dry-run", f"--{flag}", "")
+        assert f"--unset {flag}" in f.refused(*retry, "--dry-run", f"--{flag}", "")
     expect(f, None, *retry, "--dry-run", "--batch", "1,100%")
     expect(f, "unchecked-canary", *retry, "--dry-run", "--batch", "1,100%", "--unset", "verify")
     growing = f.ends(1, "run", "a1,a2", "--batch", "1,100%", "--verify", "true", "--", "false")

@@ -84,7 +84,6 @@ def check_rule(c: Cluster, rule: str, args: list[Any], **options: Any) -> None:
     ("no-effect", ["schedule", "edit", "once", "--timezone", "UTC+3"]),
     ("no-effect", ["schedule", "edit", "s", "--unset", "paused"]),
     ("empty-value", ["run", "a1", "--env-file", "/dev/null", "--", "true"]),
-    ("label-list", ["agent", "label", "a2", "x=1,y=2"]),
 ])
 def test_flags(c: Cluster, rule: str, args: list[str]) -> None:
     check_rule(c, rule, args)

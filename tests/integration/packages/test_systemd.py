@@ -91,7 +91,7 @@ def machine(tmp_path_factory):
 
 def nl(machine, *args, check=True):
     env = {"NODELINK_ADDR": ADDRESS, "NODELINK_TOKEN": TOKEN}
-    return machine.run(f"{PREFIX}/bin/nodelink", *args, env=env, check=check)
+    return machine.run(f"{PREFIX}/bin/nodelink", "--insecure", *args, env=env, check=check)
 
 
 def give_address(machine):

@@ -142,7 +142,7 @@ def test_a_run_without_the_lock_does_not_hide_a_rollback(lb: Balancer) -> None:
     save_deploy(lb, on="a1")
     lb.set("fail-after")
     run = lb.fail("job", "run", "deploy", "--lock", "web")
-    run = lb.fail("run", "--retry-failed", run, "--lock", "")
+    run = lb.fail("run", "--retry-failed", run, "--unset", "lock")
     lb.nl("run", "a1", "--lock", "web", "--", lb.command("undo"))
     lb.unset("fail-after")
     lb.nl("run", "--retry-failed", run)

@@ -332,9 +332,12 @@ class Cluster:
 
     # ---- nodelink, the command line
 
+    def client_command(self, *args):
+        return [self.bin / "nodelink", *map(str, args)]
+
     def nl(self, *args, timeout=60, input=None, text=True, env=None):
         return subprocess.run(
-            [self.bin / "nodelink", *map(str, args)],
+            self.client_command(*args),
             env=dict(self.env, **(env or {})),
             capture_output=True,
             text=text,
@@ -355,7 +358,7 @@ class Cluster:
     def spawn(self, *args, **kw):
         """bufsize=0 to read lines before communicate: it leaves out what Python has buffered."""
         return subprocess.Popen(
-            [self.bin / "nodelink", *map(str, args)],
+            self.client_command(*args),
             env=self.env,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,

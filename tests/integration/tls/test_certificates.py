@@ -147,7 +147,7 @@ def test_all_are_replaced_and_nothing_is_dropped(cluster, hosts, tmp_path):
     joined = Host(cluster, tmp_path, "web-3").join(token)  # the token names the old CA
     assert joined.returncode == 0, joined.stderr
     early = cluster.cert(*rotate)
-    assert early.returncode == 0 and "are trusted until" in early.stdout, early.stdout
+    assert early.returncode == 1 and "the overlap lasts until" in early.stderr, early.stderr
     follow(hosts)
     both = ({"CN = prod CA", "CN = prod CA 2"}, "CN = prod CA 2")
     wait_for("agents with new certificates", lambda: [issuers(h) for h in hosts] == [both] * 2)

@@ -2,6 +2,8 @@
 
 import os
 import pathlib
+import select
+import socket
 from collections.abc import Iterator
 
 import pytest
@@ -55,3 +57,35 @@ def test_task_survives_its_node(plain: Cluster, evidence: Evidence, tmp_path: pa
     plain.start(owner)
     plain.wait_healthy()
     plain.verify()
+
+
+def off_loopback(address: str) -> str:
+    """Another spelling of a local address, which the client does not count as loopback."""
+    return address.replace("127.0.0.1", "[::ffff:127.0.0.1]")
+
+
+def test_a_token_leaves_loopback_only_with_insecure(plain: Cluster, tmp_path: pathlib.Path) -> None:
+    node = plain.addr("n1")
+    code = plain.json("user", "invite", "bob", "--role", "viewer")["code"]
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        other = off_loopback(f"127.0.0.1:{listener.getsockname()[1]}")
+        for env in ({"NODELINK_ADDR": f"{other},{node}"}, {"NODELINK_PROXY": f"http://{other}"}):
+            for command in (["whoami"], ["status"], ["ui"], ["version"], ["ssh", "a1", "true"],
+                            ["login", "--invite", code]):
+                done = plain.nl(*command, env=env | {"XDG_CONFIG_HOME": str(tmp_path)})
+                assert done.returncode != 0 and "add --insecure" in done.stderr, done
+        assert select.select([listener], [], [], 0)[0] == [], "the client connected"
+    ok(plain.nl("whoami", "--addr", off_loopback(node), "--insecure"))
+    ok(plain.nl("whoami", "--addr", node.replace("127.0.0.1", "localhost")))
+
+
+def test_a_cached_address_gets_no_token(plain: Cluster, tmp_path: pathlib.Path) -> None:
+    cy = Newcomer(tmp_path / "cy")
+    ok(cy.paste(ok(plain.nl("user", "invite", "cy", "--role", "viewer"))))
+    ok(cy.nl("whoami"))
+    [members] = cy.config.glob("clusters/*/members")
+    members.write_text(off_loopback(members.read_text()))
+    members.with_name("cluster.conf").write_text(
+        "addresses = 127.0.0.1:1\ntoken-file = login.token\n")
+    assert cy.nl("whoami", "--timeout", "1s").returncode == 3
+    assert ok(cy.nl("whoami", "--insecure")) == "cy (viewer)"

@@ -250,13 +250,11 @@ def test_repeating_the_first_step_locks_nobody_out(
         host.stop()
 
 
-def test_an_early_second_step_is_a_rule(cluster: Certified) -> None:
+def test_an_early_second_step_fails(cluster: Certified) -> None:
     first_step(cluster)
-    assert "[early-rotation]" in rotate(cluster)
-    assert "strict mode is on" in rotate(cluster, "--strict", code=2)
-    assert "[early-rotation]" not in rotate(cluster, "--strict", "--no-warn", "early-rotation")
-    result = json.loads(rotate(cluster, "-o", "json"))
-    assert (result["done"], result["warnings"][0]["rule"]) == ("nothing", "early-rotation")
+    for flags in ([], ["--no-warn", "early-rotation"]):
+        assert "the old CA was not removed" in rotate(cluster, *flags, code=1)
+    assert json.loads(rotate(cluster, "-o", "json", code=1))["outcome"] == "failed"
     assert "Only the new CA is trusted" in rotate(cluster, "--strict", "--overlap", "0s")
 
 

@@ -102,6 +102,13 @@ static void the_cluster_that_is_meant(void **state) {
         const struct row *row = &ROWS[i];
         struct nl_cli cli = {.cluster = row->cluster_flag, .address_flag = row->address_flag};
         set_all(row);
+        if (row->want_address != NULL && row->want_ca == NULL) {  // so it needs --insecure
+            struct nl_cli plain = cli;
+            assert_int_equal(nl_target_load(&plain), NL_EXIT_USAGE);
+            assert_null(plain.target.tls.ca_file);
+            nl_target_close(&plain);
+            cli.insecure = true;
+        }
         int rc = nl_target_load(&cli);
         assert_int_equal(rc, row->want_address != NULL ? NL_EXIT_OK : NL_EXIT_USAGE);
         if (rc == NL_EXIT_OK) {
