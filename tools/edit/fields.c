@@ -141,10 +141,18 @@ int nl_field_put(const struct nl_fields *fields, const char *path, json_t *value
                : nl_cli_usage(fields->cli, "%s: the name is not UTF-8", path);
 }
 
-static int warn_if_kept(const struct nl_fields *fields, const char *path, const json_t *schema) {
+// A change of a target's kind deletes the URL or key that the new kind does not use.
+static bool target_keeps(const struct nl_fields *fields, const char *path) {
+    const char *kind = json_string_value(nl_field_get(fields, "kind"));
+    return kind == nullptr || strcmp(kind, "webhook") == 0 ||
+           (strcmp(kind, "slack") == 0 && strcmp(path, "url") == 0);
+}
+
+static int refuse_if_kept(const struct nl_fields *fields, const char *path, const json_t *schema) {
     char text[NL_MISTAKE_TEXT_SIZE], fix[NL_MISTAKE_TEXT_SIZE];
     bool is_owner = strcmp(path, "owner") == 0;
-    if (fields->kind == NL_KIND_TARGET && json_is_true(json_object_get(schema, "writeOnly"))) {
+    if (fields->kind == NL_KIND_TARGET && json_is_true(json_object_get(schema, "writeOnly")) &&
+        target_keeps(fields, path)) {
         nl_text_format(text, sizeof text, "--unset does not delete the stored %s", path);
         nl_text_format(fix, sizeof fix, "replace it with --%s-file, or change the kind", path);
     } else if (fields->kind == NL_KIND_SCHEDULE && (is_owner || strcmp(path, "paused") == 0)) {
@@ -156,12 +164,17 @@ static int warn_if_kept(const struct nl_fields *fields, const char *path, const 
     return nl_warnings_report_one(fields->cli, NL_RULE_NO_EFFECT, NL_MISTAKE_HARMFUL, text, fix);
 }
 
+int nl_field_check_unset(const struct nl_fields *fields, const char *path) {
+    struct path resolved;
+    int rc = resolve_writable(fields, path, &resolved);
+    return rc == NL_EXIT_OK && nl_field_get(fields, path) == nullptr
+               ? refuse_if_kept(fields, path, resolved.schema)
+               : rc;
+}
+
 int nl_field_unset(const struct nl_fields *fields, const char *path) {
     struct path resolved;
     int rc = resolve_writable(fields, path, &resolved);
-    if (rc == NL_EXIT_OK) {
-        rc = warn_if_kept(fields, path, resolved.schema);
-    }
     for (size_t n = rc == NL_EXIT_OK ? resolved.n : 0; n > 0; n--) {
         json_t *parent = get_value_at_path(fields, &resolved, n - 1);
         json_object_del(parent, resolved.keys[n - 1]);

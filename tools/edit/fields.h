@@ -26,5 +26,7 @@ int nl_field_put(const struct nl_fields *fields, const char *path, json_t *value
 // YAML, as in the files of `nodelink apply`.
 int nl_field_set(const struct nl_fields *fields, const char *path, const char *text);
 int nl_field_unset(const struct nl_fields *fields, const char *path);
+// Refuses an --unset whose field the cluster would keep. Call this after all other changes.
+int nl_field_check_unset(const struct nl_fields *fields, const char *path);
 
 #endif

@@ -499,6 +499,11 @@ int nl_edit_apply_flags(const struct nl_fields *fields, const struct nl_edit_fla
             rc = apply_flag_at(fields, flags, operands, i, pass);
         }
     }
+    for (size_t i = 0; rc == NL_EXIT_OK && i < operands->n_flags; i++) {
+        if (strcmp(operands->flags[i].name, "unset") == 0) {
+            rc = nl_field_check_unset(fields, operands->flags[i].value);
+        }
+    }
     for (const struct nl_edit_flag *flag = flags; rc == NL_EXIT_OK && flag->name != NULL; flag++) {
         if (flag->implies != NULL && nl_field_get(fields, flag->path) == NULL) {
             rc = update_implied(fields, flag, false);

@@ -59,7 +59,9 @@ def test_the_index_finds_the_hosts_of_every_kind_of_selector(c: Cluster) -> None
              "*,!env=prod": "3", "@g": "23", "@g,a1,!a2": "13", "env=prod,&@g": "2",
              ".cpus>=1": "123", "rack=r1,.cpus>=1": "23", "a1,&.cpus>=1": "1", "env=none": ""}
     effects, _ = plan(c, {"groups": [{"name": "g", "selection": "rack=r1"}], "schedules": [
-        dict(HOURLY, name=f"s{i}", selection=text) for i, text in enumerate(hosts)]})
+        dict(HOURLY, name=f"s{i}", selection=text,
+             spec={"cmd": "true", "no_warn": ["wide-selector", "unknown-exclusion"]})
+        for i, text in enumerate(hosts)]})
     found = {x.split()[1]: x.split(": ")[1].replace("a", "").replace(", ", "") for x in effects}
     assert {text: found.get(f"s{i}", "") for i, text in enumerate(hosts)} == hosts
 

@@ -347,6 +347,8 @@ def test_rotation_refuses_a_health_check_with_other_secrets(c: Cluster) -> None:
     c.control("n1").SetExtendedSchedule(stubs()["control"].SetScheduleRequest(schedule=schedule))
     assert record(c, "s").schedule.plan.verify.secrets.names == ["probe"]
     rotate = ["secret", "rotate", "db", "-", "--schedule", "s"]
+    assert "will lose its stored secrets: probe" in told(c, *rotate, input="new", code=1)
+    rotate += ["--no-warn", "lost-secrets"]
     assert "verify.secrets.names would change too" in told(c, *rotate, input="new", code=1)
     assert record(c, "s").schedule.plan.verify.secrets.names == ["probe"]
 

@@ -300,7 +300,7 @@ const struct kind KINDS[] = {
      .schema = "JobDefinition",
      .show = "job show x --definition",
      .edit = "job edit x",
-     .replace = "job set x -- true",
+     .replace = "job set x --no-warn lost-limit -- true",
      .base = "{'cmd': 'true'}",
      .needs_confirmation = true,
      .sections =
@@ -310,7 +310,7 @@ const struct kind KINDS[] = {
      .schema = "ScheduleRequest",
      .show = "schedule show x --definition",
      .edit = "schedule edit x",
-     .replace = "schedule set x a1 --every 24h -- true",
+     .replace = "schedule set x a1 --every 24h --no-warn lost-limit -- true",
      .base = "{'every_ms': 86400000, 'selection': 'a1', 'spec.cmd': 'true'}",
      .sections = SECTIONS({SCHEDULE, "", NULL}, {COMMAND, "spec.", NULL}, {TASK, "spec.", NULL},
                           {CONTAINER, "spec.", NULL}, {RETRIES, "spec.", NULL}, ROLLOUT_SECTIONS)},

@@ -152,7 +152,8 @@ static void check_omitted(struct field_case *c, enum front_end front_end) {
     } else if (c->field->behavior == REQUIRED) {
         object_expect(&c->x, is_refused(c));
     } else if (c->field->behavior == KEPT) {
-        object_expect(&c->x, is_unchanged(c));
+        // A definition may omit such a field, but --unset would have no effect.
+        object_expect(&c->x, front_end == FLAGS ? is_refused(c) : is_unchanged(c));
     } else {
         object_expect(&c->x, is_reported(c));
     }

@@ -132,6 +132,7 @@ static void refused_lines_are_named(void **state) {
         {"ann", "@daily echo ${A%b}", "1 error: cron ends the command"},
         {"ann", "@daily -n run", "1 error: the command starts with an option"},
         {"ann", "@daily root run", "1 error: the command starts with a user"},
+        {"ann", "@daily postgres pg_dump db", "1 error: the command starts with a user"},
         {"ann", "@daily echo \xe4", "1 error: the line is not UTF-8"},
         {"ann", "@daily cat%\\", "1 error: the input after %"},
         {"ann", "SHELL=bash\n@daily run", "2 error: SHELL is not"},
@@ -167,9 +168,11 @@ static void the_longest_command_is_that_of_cron(void **state) {
 
 static void names_survive_edits(void **state) {
     (void)state;
-    struct nl_crontab_import before = convert("ann", NL_CRON_TZ_USE, "@daily run a\n@daily run b");
-    struct nl_crontab_import after = convert(
-        "ann", NL_CRON_TZ_USE, "A=b\n@daily run c\n@hourly run b \n@daily run a\n@weekly run a");
+    struct nl_crontab_import before =
+        convert("ann", NL_CRON_TZ_USE, "@daily run a\n@daily run b\n@daily run");
+    struct nl_crontab_import after =
+        convert("ann", NL_CRON_TZ_USE,
+                "A=b\n@daily run c\n@hourly run b \n@daily run a\n@weekly run a\n@daily run");
     assert_string_equal(field(&before, 0, "name"), "cron-run-746eab");
     assert_string_equal(field(&after, 2, "name"), "cron-run-746eab");
     assert_string_equal(field(&after, 3, "name"), "cron-run-746eab-2");
