@@ -188,6 +188,14 @@ def test_no_warn_in_the_query(api):
         assert api.ask("POST", f"{path}?strict=true&no-warn=no-shell", body).status == 201
 
 
+def test_no_warn_on_a_removal(api):
+    assert api.ask("PUT", "/v1/jobs/needed", {"cmd": "true"}).status == 200
+    schedule = dict(SCHEDULE, spec={"job": "needed"})
+    assert api.ask("PUT", "/v1/schedules/needs", schedule).status == 200
+    assert "broken-dependent" in refusal(api, "DELETE", "/v1/jobs/needed")
+    assert api.ask("DELETE", "/v1/jobs/needed?no-warn=broken-dependent").status == 200
+
+
 # ---- saved jobs ---------------------------------------------------------------
 
 
