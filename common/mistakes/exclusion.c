@@ -20,6 +20,11 @@ void nl_name_guess_add(struct nl_name_guess *guess, const char *id,
         snprintf(guess->nearest, sizeof guess->nearest, "%s", id);
         guess->distance = distance;
     }
+    nl_name_guess_add_labels(guess, labels, n_labels);
+}
+
+void nl_name_guess_add_labels(struct nl_name_guess *guess, Nodelink__V1__Label *const *labels,
+                              size_t n_labels) {
     for (size_t i = 0; guess->label[0] == '\0' && i < n_labels; i++) {
         if (describes_label(guess->name, labels[i])) {
             nl_text_format(guess->label, sizeof guess->label, "%s=%s", labels[i]->key,

@@ -21,6 +21,9 @@ struct nl_name_guess {
 // Considers one agent that the user may see.
 void nl_name_guess_add(struct nl_name_guess *guess, const char *id,
                        Nodelink__V1__Label *const *labels, size_t n_labels);
+// Considers only its labels.
+void nl_name_guess_add_labels(struct nl_name_guess *guess, Nodelink__V1__Label *const *labels,
+                              size_t n_labels);
 
 // Adds the mistake of excluding guess->name, and `more` other names, which no agent has.
 void nl_mistakes_of_exclusion(const struct nl_name_guess *guess, size_t more,

@@ -21,6 +21,7 @@
 #include "common/proto/runs.h"
 #include "server/base/feature_version.h"
 #include "server/jobs/job_access.h"
+#include "server/jobs/mistakes/stored_mistakes.h"
 #include "server/jobs/pace.h"
 #include "server/jobs/rollout.h"
 #include "server/jobs/schedule_job.h"
@@ -218,6 +219,11 @@ static int build_current_plan(const struct nl_state *state, Nodelink__V1__Schedu
     if (nl_job_is_hidden(state, &owner, nl_state_job(state, schedule.plan->spec->job), NULL,
                          rollout.why)) {
         nl_text_format(error, error_size, "%s", rollout.why);
+        return NL_EINVAL;
+    }
+    char mistake[NL_STORED_REFUSAL_SIZE];
+    if (nl_schedule_has_stored_mistake(state, &schedule, m->agents, m->n_agents, mistake)) {
+        nl_text_format(error, error_size, "%s", mistake);
         return NL_EINVAL;
     }
     int rv = nl_rollout_of_schedule(state, &schedule, m->agents, m->n_agents, &rollout);

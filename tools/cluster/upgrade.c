@@ -10,15 +10,14 @@
 
 typedef Nodelink__V1__GetStatusReply Reply;
 
-static void add_wait_reason(struct nl_upgrade *u, const char *fmt, ...)
-    __attribute__((format(printf, 2, 3)));
-static void add_wait_reason(struct nl_upgrade *u, const char *fmt, ...) {
-    char *text = u->texts[u->n_reasons < NL_NODES_MAX + 2 ? u->n_reasons : NL_NODES_MAX + 1];
+void nl_upgrade_wait(struct nl_upgrade *u, const char *fmt, ...) {
+    char *text = u->texts[u->n_texts++];
     va_list args;
     va_start(args, fmt);
     nl_text_vformat(text, sizeof u->texts[0], fmt, args);
     va_end(args);
     u->reasons[u->n_reasons++] = text;
+    u->next = NULL;
 }
 
 // ---- whether to restart --------------------------------------------------------
@@ -26,13 +25,13 @@ static void add_wait_reason(struct nl_upgrade *u, const char *fmt, ...) {
 static void check_quorum_margin(const struct nl_overview *o, struct nl_upgrade *u) {
     size_t needed = o->voters / 2 + 1;
     if (o->health != NL_NO_QUORUM && o->voters_ok <= needed) {
-        add_wait_reason(
+        nl_upgrade_wait(
             u,
             "%zu of %zu voters are healthy and %zu are needed: restarting one would block "
             "writes until it is back",
             o->voters_ok, o->voters, needed);
     } else if (o->health != NL_NO_QUORUM && nl_overview_tolerated(o) == 0) {
-        add_wait_reason(u,
+        nl_upgrade_wait(u,
                         "links between the voters are broken: restarting one could block "
                         "writes until it is back");
     }
@@ -42,7 +41,7 @@ static void check_node_lag(const struct nl_overview *o, uint64_t committed, stru
     for (size_t i = 0; i < o->n_nodes; i++) {
         const Reply *reply = o->nodes[i].reply;
         if (reply != NULL && reply->applied < committed) {
-            add_wait_reason(
+            nl_upgrade_wait(
                 u, "%s lags behind by %" PRIu64 " entries. Next: wait until it has caught up",
                 o->nodes[i].name, committed - reply->applied);
         }
@@ -100,13 +99,13 @@ void nl_upgrade_judge(const struct nl_overview *o, uint64_t committed, struct nl
         ret->reasons[ret->n_reasons++] = o->notes[i];
     }
     if (!o->linearizable && ret->n_reasons == 0) {
-        add_wait_reason(ret,
+        nl_upgrade_wait(ret,
                         "the leader could not confirm its leadership. Next: try again in a moment");
     }
     // Once a node has been upgraded, finishing the upgrade is the quickest repair.
     const Reply *newest = find_newest_version(o, &ret->mixed);
     if (newest != NULL && newest->rules < NL_FEATURE_VERSION_OLDEST) {
-        add_wait_reason(ret,
+        nl_upgrade_wait(ret,
                         "nodes older than 0.5.0 cannot be upgraded one at a time. Next: stop all "
                         "nodes, upgrade them and start them (docs/guides/upgrades.md)");
     }

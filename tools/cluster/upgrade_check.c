@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "common/base/text.h"
+#include "tools/cluster/stored_check.h"
 #include "tools/cluster/survey.h"
 #include "tools/cluster/upgrade.h"
 #include "tools/core/commands.h"
@@ -23,7 +24,7 @@ static json_t *node_json(const struct nl_overview *o, const struct nl_node_view 
         r->disk_free_min > 0 ? json_integer((json_int_t)r->disk_free_bytes) : json_null());
 }
 
-static void print_json(const struct nl_overview *o, const struct nl_upgrade *u) {
+static void print_json(const struct nl_overview *o, const struct nl_upgrade *u, json_t *stored) {
     json_t *reasons = json_array(), *nodes = json_array();
     for (size_t i = 0; i < u->n_reasons; i++) {
         json_array_append_new(reasons, json_string(u->reasons[i]));
@@ -31,9 +32,9 @@ static void print_json(const struct nl_overview *o, const struct nl_upgrade *u) 
     for (size_t i = 0; i < o->n_nodes; i++) {
         json_array_append_new(nodes, node_json(o, &o->nodes[i]));
     }
-    nl_output_print(json_pack("{s:b, s:s?, s:b, s:o, s:o}", "ok", (int)(u->next != NULL), "next",
-                              u->next != NULL ? u->next->name : NULL, "mixed_versions",
-                              (int)u->mixed, "reasons", reasons, "nodes", nodes));
+    nl_output_print(json_pack("{s:b, s:s?, s:b, s:o, s:o, s:O?}", "ok", (int)(u->next != NULL),
+                              "next", u->next != NULL ? u->next->name : NULL, "mixed_versions",
+                              (int)u->mixed, "reasons", reasons, "nodes", nodes, "stored", stored));
 }
 
 static void print_table(const struct nl_overview *o) {
@@ -58,8 +59,10 @@ static void print_table(const struct nl_overview *o) {
     nl_table_close(&table);
 }
 
-static void print_text(const struct nl_overview *o, const struct nl_upgrade *u) {
+static void print_text(const struct nl_overview *o, const struct nl_upgrade *u,
+                       const json_t *stored) {
     print_table(o);
+    nl_stored_check_print(stored);
     if (u->next != NULL) {
         printf("yes: %s is next (%s). Run this check again afterwards\n", u->next->name,
                u->next->address);
@@ -71,15 +74,40 @@ static void print_text(const struct nl_overview *o, const struct nl_upgrade *u) 
     }
 }
 
-static int evaluate_and_report(const struct nl_cli *cli, const struct nl_survey *l,
-                               uint64_t committed) {
+// Returns the differences, or NULL if they are unknown. Nodes that are too old, or that wait for a
+// node that is, refuse to list them, and must not delay the upgrade that repairs this.
+static json_t *check_stored_objects(const struct nl_cli *cli, struct nl_client *client,
+                                    const struct nl_overview *o, struct nl_upgrade *u) {
+    struct nl_client_error error;
+    if (!o->linearizable) {
+        return NULL;
+    }
+    json_t *stored = nl_stored_check(cli, client, &error);
+    if (stored == NULL &&
+        (error.code == NL_RPC_PERMISSION_DENIED || error.code == NL_RPC_FAILED_PRECONDITION)) {
+        nl_output_notice(cli, "the stored jobs and schedules were not checked: %s", error.text);
+    } else if (stored == NULL) {
+        nl_upgrade_wait(u, "cannot read the stored jobs and schedules: %.200s. Next: try again",
+                        error.text);
+    } else if (nl_stored_check_has_refusal(stored)) {
+        nl_upgrade_wait(u,
+                        "upgraded nodes refuse to start some stored jobs, schedules or groups. "
+                        "Next: correct each one, or keep it with --no-warn");
+    }
+    return stored;
+}
+
+static int evaluate_and_report(const struct nl_cli *cli, struct nl_client *client,
+                               const struct nl_survey *l, uint64_t committed) {
     struct nl_upgrade upgrade;
     nl_upgrade_judge(&l->overview, committed, &upgrade);
+    json_t *stored = check_stored_objects(cli, client, &l->overview, &upgrade);
     if (!nl_output_is_text(cli)) {
-        print_json(&l->overview, &upgrade);
+        print_json(&l->overview, &upgrade, stored);
     } else {
-        print_text(&l->overview, &upgrade);
+        print_text(&l->overview, &upgrade, stored);
     }
+    json_decref(stored);
     return upgrade.next != NULL ? NL_EXIT_OK : NL_EXIT_FAILED;
 }
 
@@ -103,7 +131,7 @@ static int run_upgrade_check(struct nl_cli *cli, const struct nl_operands *opera
     }
     int rc = NL_EXIT_UNREACHABLE;
     if (l.overview.health != NL_UNREACHABLE) {
-        rc = evaluate_and_report(cli, &l, committed);
+        rc = evaluate_and_report(cli, client, &l, committed);
     } else {
         nl_survey_report_unreachable(cli, &l);
     }
@@ -121,8 +149,12 @@ const struct nl_command NL_CMD_NODE_UPGRADE_CHECK = {
         "cluster must also keep its quorum while one node is down. Restart followers first and the "
         "leader last.\n"
         "\n"
-        "The exit code is 0 if a restart is safe, 1 if it is not safe, and 3 if no node is "
-        "reachable.\n",
+        "The check also lists the stored jobs, schedules and groups that behave differently in "
+        "this client's version, with the commands that correct or keep them. Run it as an "
+        "administrator, because it checks only the objects that you may see.\n"
+        "\n"
+        "The exit code is 0 if a restart is safe, 1 if it is not safe or a stored object would be "
+        "refused, and 3 if no node is reachable.\n",
     .examples = "nodelink node upgrade-check\n",
     .args = NL_NO_ARGS,
     .run = run_upgrade_check,

@@ -9,6 +9,7 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/json/definition.h"
+#include "common/mistakes/stored.h"
 #include "common/proto/messages.h"
 #include "common/selector/selector.h"
 #include "common/selector/trust.h"
@@ -27,9 +28,10 @@ struct search {
     // all agents, sorted by strcmp; fetched only if an inventory host has a port
     struct nl_selected known;
     bool listed;
-    bool bad_group;       // a group of the inventory cannot be used; already reported
-    struct nl_buf group;  // the result of the last group lookup
-    json_t *used_groups;  // the inventory groups that the selector names, with their hosts
+    struct nl_selected seen;  // with the cluster's groups: the listed agents, sorted by strcmp
+    bool bad_group;           // a group of the inventory cannot be used; already reported
+    struct nl_buf group;      // the result of the last group lookup
+    json_t *used_groups;      // the inventory groups that the selector names, with their hosts
     bool no_memory;
     bool has_cluster_group;
     struct nl_selected *chosen;
@@ -256,6 +258,9 @@ static int add_agent_if_matching(void *user, const Nodelink__V1__Agent *agent) {
                                             .facts = agent->facts,
                                             .now_ms = nl_clock_wall_ms(),
                                             .version = agent->version};
+    if (s->has_cluster_group && append_id(&s->seen, agent) != NL_OK) {
+        return NL_ENOMEM;
+    }
     if (!nl_selector_takes(s->choose, &asked)) {
         if (nl_selector_lacks_facts(s->choose, &asked) && s->n_without_facts++ == 0) {
             snprintf(s->without_facts, sizeof s->without_facts, "%s", agent->id);
@@ -370,11 +375,51 @@ static int find_matching_agents(struct search *s, struct nl_client *client) {
     return check_result(s, client);
 }
 
+static const Nodelink__V1__GroupSet *find_stored_group(const void *user, const char *name) {
+    const struct search *s = user;
+    return json_object_get(s->used_groups, name) == NULL
+               ? (const void *)nl_definition_find(NL_KIND_GROUP, s->groups, name)
+               : NULL;
+}
+
+// The list includes each agent that a group names.
+static bool was_listed(const void *user, const char *id) {
+    const struct nl_selected *seen = &((const struct search *)user)->seen;
+    return seen->n > 0 && bsearch(&id, seen->ids, seen->n, sizeof id, nl_text_compare) != NULL;
+}
+
+static struct nl_selector_agent get_chosen(const void *user, size_t index) {
+    return (struct nl_selector_agent){.id = ((const struct search *)user)->chosen->ids[index]};
+}
+
+// The node gets only the list of hosts, so it cannot check the groups that have selected them.
+static void check_groups(const struct search *s, struct nl_mistakes *found) {
+    const struct nl_stored_view view = {.user = s,
+                                        .group = find_stored_group,
+                                        .has_agent = was_listed,
+                                        .n_hosts = s->chosen->n,
+                                        .host = get_chosen,
+                                        .ids_only = true};
+    struct nl_stored group;
+    if (!s->has_cluster_group ||
+        !nl_stored_group_is_refused(&view, s->wanted->selection, found->silenced, &group)) {
+        return;
+    }
+    for (size_t i = 0; i < group.found.count; i++) {
+        const struct nl_mistake *m = &group.found.items[i];
+        char text[NL_MISTAKE_TEXT_SIZE], fix[NL_MISTAKE_TEXT_SIZE];
+        nl_text_format(text, sizeof text, "group %s: %s", group.name, m->text);
+        nl_text_format(fix, sizeof fix, "%s (nodelink group edit %s --on)", m->fix, group.name);
+        nl_mistakes_add(found, m->rule, m->level, m->field, text, fix);
+    }
+}
+
 static int report_mistakes(const struct search *s) {
     const struct nl_wanted *w = s->wanted;
     struct nl_mistakes found = begin_mistakes(s);
     if (w->selection != NULL && !w->stored) {
         nl_mistakes_of_selector(w->selection, &found);
+        check_groups(s, &found);
     }
     if (s->n_with_bash == s->chosen->n) {
         nl_mistakes_remove(&found, NL_RULE_BASH_SYNTAX);
@@ -443,6 +488,7 @@ int nl_select_agents(struct nl_cli *cli, struct nl_client *client, const struct 
     nl_rpc_message_free(s.groups);
     nl_inventory_free(s.inventory);
     nl_selected_close(&s.known);
+    nl_selected_close(&s.seen);
     nl_buf_close(&s.group);
     nl_labels_close(&s.labels);
     return rc;

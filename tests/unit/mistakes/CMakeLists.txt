@@ -3,3 +3,4 @@ nl_unit_test(test_command_mistakes SOURCES test_command.c spec.c LINK nl_mistake
 nl_unit_test(test_command_input SOURCES test_input.c spec.c LINK nl_mistakes)
 nl_unit_test(test_executes SOURCES test_executes.c LINK nl_shell)
 nl_unit_test(test_line_ends SOURCES test_line_ends.c LINK nl_shell)
+nl_unit_test(test_stored_mistakes SOURCES test_stored.c LINK nl_mistakes)
