@@ -8,6 +8,7 @@
 #include "server/control/lock_wait.h"
 #include "server/jobs/mistakes/outdated_key.h"
 #include "server/jobs/mistakes/service_mistakes.h"
+#include "server/jobs/mistakes/stored_mistakes.h"
 
 typedef Nodelink__V1__SubmitTaskRequest Submit;
 typedef Nodelink__V1__CreateRunRequest Create;
@@ -143,7 +144,8 @@ bool nl_control_has_no_mistake(struct nl_control_op *op) {
     struct nl_mistakes found = {.silenced = ~get_refusing_rules(nl_control_state(op), op->request)};
     char text[NL_MISTAKE_LINE_SIZE];
     nl_control_find_mistakes(op, &found);
-    if (!nl_mistakes_refusal(&found, nl_control_is_strict(server, op->request), text)) {
+    if (!nl_request_has_stored_mistake(nl_control_state(op), op->request, text) &&
+        !nl_mistakes_refusal(&found, nl_control_is_strict(server, op->request), text)) {
         return true;
     }
     nl_figures_reject(&server->figures, NL_REJECT_INVALID);
