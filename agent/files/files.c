@@ -195,7 +195,6 @@ static int parse_receive_options(int argc, char **argv, struct nl_tree_sink_opti
     o->on_change = flags.dry_run ? on_dry_run_change : NULL;
     o->answer_max = flags.dry_run ? DRY_RUN_ANSWER_MAX : 0;
     o->key = flags.key;
-    o->copy_id = flags.stream;
     // A client passes --key only if it knows that the earlier client of this copy is dead, so this
     // process may take over the copy.
     o->take_over = flags.key != NULL;

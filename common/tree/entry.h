@@ -50,7 +50,7 @@ enum nl_tree_query {
 // the directory's stamp (origin.h), which is also the size in its query.
 enum nl_tree_scope {
     NL_TREE_MAY_NEST = 0,
-    NL_TREE_NEVER_NESTS = 2,  // updates its own copy, and is refused by that of another source
+    NL_TREE_NEVER_NESTS = 2,  // fails instead of nesting (see nl_tree_target_would_nest)
 };
 
 enum { NL_TREE_QUERY_NAME_AT = 1 + 8 };

@@ -34,7 +34,7 @@ struct nl_tree_sink_options {
     // If not NULL, 26 letters or digits that identify this copy (borrowed). If this process is
     // killed, the next sink with the same key resumes the copy.
     const char *key;
-    // Borrowed, or NULL. The same for every retry of an upload. In a download, it names the sender.
+    // Borrowed, or NULL. Names the sender of a download, because hosts have the same paths.
     const char *copy_id;
     bool never_nests;  // for a download; an upload has NL_TREE_NEVER_NESTS in its stream
     bool take_over;    // stop another process that holds this key

@@ -135,8 +135,7 @@ bool nl_tree_target_choose(struct nl_tree_target *t, const struct nl_tree_entry 
         return false;
     }
     bool is_retry = nl_tree_origin_is(&t->origin, first) &&
-                    (t->origin.state == NL_TREE_UNFINISHED ||
-                     (!t->is_fetch && nl_tree_origin_scope(first) == NL_TREE_NEVER_NESTS) ||
+                    (t->origin.state == NL_TREE_UNFINISHED || !t->is_fetch ||
                      nl_tree_origin_has_id(&t->origin, t->copy_id));
     if (is_retry == (t->as != NULL)) {
         return false;

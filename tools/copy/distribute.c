@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "common/base/clock.h"
-#include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/tree/path.h"
@@ -15,8 +14,6 @@
 #include "tools/core/progress.h"
 #include "tools/run/many.h"
 #include "tools/run/run.h"
-
-enum { COPY_ID_BYTES = 12 };
 
 // ---- the result ------------------------------------------------------------
 
@@ -30,7 +27,6 @@ static json_t *parse_agent_result(const struct nl_run_job *job) {
         json_decref(result);
         return NULL;
     }
-    json_object_del(result, "stream");
     return result;
 }
 
@@ -156,17 +152,12 @@ static void format_total_progress(const struct nl_run_many *m, char *out, size_t
 
 static int copy_to_all(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_copy *copy,
                        const char *upload) {
-    uint8_t id[COPY_ID_BYTES];
-    char copy_id[2 * COPY_ID_BYTES + 1];
-    nl_random_bytes(id, sizeof id);
-    nl_hex_encode(id, sizeof id, copy_id);
-    // The first flags make the agent report progress and digests. With the ID, an agent recognizes
-    // the retry of a copy that it has finished, but whose task was cancelled or lost.
-    const char *const flags[] = {"--tell", "--sums", "16", "--stream", copy_id};
+    // These flags make the agent report progress and digests.
+    const char *const flags[] = {"--tell", "--sums", "16"};
     struct nl_copy_task task;
     int rc = NL_EXIT_FAILED;
     if (nl_copy_task_init(&task, copy) == NL_OK) {
-        nl_copy_task_add_flags(&task, flags, nl_copy_may_name_directory(copy) ? 5 : 3);
+        nl_copy_task_add_flags(&task, flags, sizeof flags / sizeof *flags);
         plan->spec = task.spec;
         plan->spec.upload = (char *)(uintptr_t)upload;
         rc = nl_run_many(cli, plan);

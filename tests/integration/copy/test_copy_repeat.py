@@ -131,10 +131,10 @@ def test_a_retried_run_keeps_its_target(cluster: Cluster, build: pathlib.Path) -
 
 def test_a_retry_recognizes_a_success_that_was_not_recorded(build: pathlib.Path) -> None:
     app, stream = build.parent / "app", stream_of(build)
-    for copy_id, nests in (("1a", False), ("1a", False), ("2b", True)):
-        subprocess.run([BIN / "nodelink-agent", "receive", "--stream", copy_id, "--", app],
+    for _ in range(2):
+        subprocess.run([BIN / "nodelink-agent", "receive", "--", app],
                        check=True, input=stream, capture_output=True, timeout=60)
-        assert (app / "build").exists() == nests
+        assert files(app) == FILES
 
 
 def test_hosts_that_had_finished_keep_their_target(cluster: Cluster, build: pathlib.Path) -> None:
@@ -216,10 +216,12 @@ def test_the_http_api_refuses_a_nested_copy(cluster: Cluster, build: pathlib.Pat
     (build.parent / "www").mkdir()
     api = Api(cluster, "n1")
     assert api.ask("PUT", route, stream_of(build)).status == 201
-    assert api.ask("PUT", route, stream_of(build)).status == 201
     (build / "index").write_text("new")
+    assert api.ask("PUT", route, stream_of(build)).status == 201
+    assert (build.parent / "www/app/index").read_text() == "new"
+    build = build.rename(build.parent / "other")
     refusal = api.ask("PUT", route, stream_of(build))
     assert refusal.status == 400 and b"nested-copy" in refusal.body
     assert files(build.parent / "www/app") == FILES
     assert api.ask("PUT", route + "&no-warn=nested-copy", stream_of(build)).status == 201
-    assert files(build.parent / "www/app/build") == FILES
+    assert files(build.parent / "www/app/other") == FILES

@@ -46,6 +46,7 @@ DIFFERENCES = (
     "File named like a pattern",
     "Repeated copy of a directory",
     "Directory into one with its name",
+    "Directory named like a pattern",
 )
 
 FILES = ["f", "link-to-file", "site/a.log", "link-to-dir/b.log", "site/sub/../a.log", "a b"]
@@ -337,9 +338,11 @@ def check(world, case):
     operands = case.operands(world, case.sources, case.target)
     ours = world.run(world.cluster.bin / "nodelink", "cp", *flags, *operands)
     nests = case.sources in (["site"], ["site/"]) and case.target == "www/site"
-    if differs("Directory into one with its name", nests):
+    is_literal = case.target == "w*" and "[literal-target]" in ours.stderr
+    if (differs("Directory into one with its name", nests)
+            or differs("Directory named like a pattern", is_literal)):
         assert ours.returncode == 2 and snapshot(world) == before, ours.stderr
-        flags += ["--no-warn", "nested-copy"]
+        flags += ["--no-warn", "nested-copy" if nests else "literal-target"]
         ours = world.run(world.cluster.bin / "nodelink", "cp", *flags, *operands)
     actual = snapshot(world)
     must_succeed = run_scp(world, case)

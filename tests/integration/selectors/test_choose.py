@@ -69,7 +69,9 @@ def test_same_everywhere(cluster, tmp_path, selection, agents):
     (tmp_path / "file").touch()
     assert dry(cluster, "run", selection) == agents
     assert dry(cluster, "docker", "ps", selection) == agents
-    assert dry(cluster, "cp", tmp_path / "file", f"{selection}:/nowhere/") == agents
+    copy = cluster.nl("cp", "--dry-run", tmp_path / "file", f"{selection}:/nowhere/")
+    is_offline = agents in ("db:1", "a9")
+    assert (copy.returncode, copy.stdout.split()) == (int(is_offline), agents.split()), copy.stderr
     assert dry(cluster, "agent", "delete", selection) == agents
     assert dry(cluster, "agent", "label", selection, "x=y") == agents
     assert " ".join(a["id"] for a in cluster.json("agent", "list", selection)) == agents
