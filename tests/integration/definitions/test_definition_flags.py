@@ -104,7 +104,7 @@ EXAMPLES = {
         flag("--label a=1", {"selection": "a1,&a=1"}, edit="--on a1,&a=1", undo="--on a1"),
         flag("--all", {"selection": "*"}, replaces="a1", edit="--on *", undo="--on a1"),
         flag("--as ann", {"@as_user": "ann"}),
-        flag("--owner ann", {"owner": "ann"}, undo="--owner admin2"),
+        flag("--owner ann", {"owner": "ann"}, replaces="--owner admin2", undo="--owner admin2"),
         flag("--job p", {"@job": "p", "@cmd": None}, replaces="-- true", undo="-- true"),
         flag("--param v=a,b", {"@parameters.v": "a,b"}, "--job"),
         flag("--wait-for-agent 1m", {"@wait_for_agent_ms": 60000}),

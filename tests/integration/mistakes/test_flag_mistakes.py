@@ -176,4 +176,5 @@ def test_commands(f, rule, flags, command):
     (None, ["--every", "1000d", "--env", "TZ=Asia/Tokyo"]),
 ])
 def test_time_zones(f, rule, flags):
-    assert rules(f, "schedule", "add", new_id(), "a1", *flags, "--", "true") == [rule] * bool(rule)
+    add = ["schedule", "add", new_id(), "a1", *flags, "--", "true"]
+    assert rules(f, *add, code=2 if rule else 0) == [rule] * bool(rule)

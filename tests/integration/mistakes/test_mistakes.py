@@ -194,7 +194,7 @@ def test_apply_names_the_line(cluster: Cluster, tmp_path: pathlib.Path) -> None:
 
 
 @pytest.mark.parametrize("name, code, expected", [
-    ("more.json", 2, ["skipped-file"]), ("more.yaml.off", 0, ["skipped-file"]), ("README", 0, [])])
+    ("more.json", 2, ["skipped-file"]), ("more.yaml.off", 2, ["skipped-file"]), ("README", 0, [])])
 def test_prune_with_a_skipped_file(cluster: Cluster, tmp_path: pathlib.Path, name: str, code: int,
                                    expected: list[str]) -> None:
     ok(cluster, "user", "add", "ci", "--role", "viewer")

@@ -63,9 +63,11 @@ def check_rule(c: Cluster, rule: str, args: list[Any], **options: Any) -> None:
 
     before = do(c, "export")
     refused = run(*c.flags)
-    assert refused.returncode != 0 and "strict mode is on" in refused.stderr, refused
+    assert refused.returncode != 0 and "Nothing was done" in refused.stderr, refused
     assert rules(refused.stderr) == {rule} and do(c, "export") == before
-    if c.flags and args[1] in ("edit", "-f"):
+    if c.flags and "strict mode is on" not in refused.stderr:
+        assert run().returncode != 0 and do(c, "export") == before
+    elif c.flags and args[1] in ("edit", "-f"):
         warned = run("--dry-run")
         assert warned.returncode == 0 and manual.WARNING.search(warned.stderr), warned
         assert manual.unexpected_warnings(warned.stderr, f"[{rule}]") == []
@@ -74,7 +76,7 @@ def check_rule(c: Cluster, rule: str, args: list[Any], **options: Any) -> None:
 
 
 @pytest.mark.parametrize("rule, args", [
-    ("lost-secrets", ["job", "set", "j", "--on", "@g", "--", READS]),
+    ("lost-secrets", ["job", "set", "j", "--on", "@g", "--", READS + "; id"]),
     ("missing-secrets", ["group", "set", "g", "a1,a2"]),
     ("missing-secrets", ["job", "edit", "j", "--verify", READS]),
     ("lost-limit", ["job", "edit", "plain", "--unset", "verify"]),
@@ -100,17 +102,14 @@ def test_the_input_and_the_environment(c: Cluster) -> None:
 
 
 def test_yaml_and_http_keep_the_secrets(c: Cluster, tmp_path: pathlib.Path) -> None:
-    job = {"name": "j", "selection": "@g", "cmd": READS}
+    job = {"name": "j", "selection": "@g", "cmd": READS + "; id"}
     api, query = Api(c, "n1"), "?strict=true" if c.flags else "?strict=false"
     refused = api.ask("PUT", f"/v1/jobs/j{query}", job)
     assert refused.status == 400 and rules(refused.json()["error"]["message"]) == {"lost-secrets"}
     allowed = api.ask("PUT", f"/v1/jobs/j{query}&dry-run=true", job | {"no_warn": ["lost-secrets"]})
     assert allowed.json()["notes"][0].startswith("Note: job j will lose its stored secrets: db")
-    if c.flags:
-        [warning] = api.ask("PUT", "/v1/jobs/j?dry-run=true", job).json()["warnings"]
-        assert warning["rule"] == "lost-secrets"
-    else:
-        assert api.ask("DELETE", "/v1/groups/g").status == 400
+    assert api.ask("PUT", "/v1/jobs/j?dry-run=true", job).status == 400
+    assert api.ask("DELETE", "/v1/groups/g").status == 400
     assert "password" in do(c, "job", "run", "j")
     (tmp_path / "j.yaml").write_text(json.dumps({"jobs": [job]}))
     check_rule(c, "lost-secrets", ["apply", "-f", tmp_path / "j.yaml"])
