@@ -61,6 +61,7 @@ def store_objects(cluster: Cluster, gate: pathlib.Path) -> None:
     do(cluster, "job", "set", "shebang", "--on", "a1", "--", "#!/bin/sh -e\nfalse\ntrue")
     do(cluster, "group", "set", "wide", WIDE)
     do(cluster, "group", "set", "misspelled", "*,!a-2")
+    do(cluster, "job", "set", "wide", "--on", WIDE, "--", "true")
     do(cluster, "job", "set", "on-group", "--on", "@wide", "--", "true")
     do(cluster, "schedule", "add", "typo", "*,!a-2", *YEARLY, "--", "true")
     do(cluster, "schedule", "add", "of-job", "a1", "--every", "1s", "--job", "escaped",
@@ -77,7 +78,7 @@ def check_announcement(cluster: Cluster) -> None:
         "job fixed": None, "job kept": None, "job on-group": "group wide",
         "job steps": "job escaped", "schedule at-boot": "job escaped",
         "schedule of-job": "job escaped", "schedule typo": None, "schedule empty": None,
-        "job gated": None}
+        "job gated": None, "job wide": None}
     assert {name for name, e in entries.items() if not e["refused"]} == {
         "job echo", "job guard", "job shebang"}
     text = new_client(cluster, "node", "upgrade-check")
@@ -95,6 +96,7 @@ def check_refusals(cluster: Cluster) -> None:
             ("cron-escape", "job run escaped --no-warn cron-escape"),
             ("cron-escape", "job run steps"),
             ("parameter-as-code", "job run code --no-warn parameter-as-code"),
+            ("wide-selector", "job run wide"),
             ("wide-selector", "job run on-group"),
             ("wide-selector", "run @wide -- true"),
             ("unknown-exclusion", "run @misspelled -- true"),
@@ -122,7 +124,9 @@ def test_stored_mistakes(old: pathlib.Path, tmp_path: pathlib.Path) -> None:
         wait_event(receiver, "schedule.failed", "job escaped has a mistake")
         assert cluster.json("schedule", "show", "of-job")["health"]["state"] == "failing"
         check_refusals(cluster)
-        do(cluster, "job", "edit", "escaped", "--timeout", "1h")
+        assert "[wide-selector]" in do(cluster, "job", "show", "wide")
+        for job in "escaped", "wide":
+            do(cluster, "job", "edit", job, "--strict", "--timeout", "1h")
         gate.touch()
         do(cluster, "run", "--retry-failed", failed)
         assert "\\" not in do(cluster, "job", "run", "fixed")

@@ -161,16 +161,17 @@ def test_an_empty_flag_is_not_dropped_silently(cluster: Cluster, flag: str) -> N
 
 
 def test_a_stored_definition_shows_its_warning_and_keeps_running(cluster: Cluster) -> None:
-    saved = ok(cluster, "job", "set", "old", "--on", "a1,role=db", "--", BASH_ONLY)
-    assert rules(saved.stderr) == ["bash-syntax", "wide-selector"]
-    assert rules(ok(cluster, "job", "show", "old").stderr) == ["bash-syntax", "wide-selector"]
-    assert len(cluster.json("job", "show", "old")["warnings"]) == 2
+    saved = ok(cluster, "job", "set", "old", "--on", "a1", "--", BASH_ONLY)
+    assert rules(saved.stderr) == ["bash-syntax"]
+    assert rules(ok(cluster, "job", "show", "old").stderr) == ["bash-syntax"]
+    assert len(cluster.json("job", "show", "old")["warnings"]) == 1
     assert rules(ok(cluster, "job", "run", "old", "--strict").stderr) == ["bash-syntax"]
     ok(cluster, "job", "edit", "old", "--strict", "--about", "the mistakes are not new")
     assert cluster.nl("job", "edit", "old", "--strict", "--on", "a2,env=prod").returncode == 2
     assert cluster.nl("job", "edit", "old", "--strict", "--", BASH_ONLY + "; . x").returncode == 2
 
-    ok(cluster, "job", "edit", "old", "--no-warn", "wide-selector", "--no-warn", "bash-syntax")
+    ok(cluster, "job", "edit", "old", "--on", "a1,role=db", "--no-warn", "wide-selector",
+       "--no-warn", "bash-syntax")
     assert "warnings" not in cluster.json("job", "show", "old")
     ok(cluster, "schedule", "add", "union", "a1,role=db", "--cron", DISTANT_CRON, "--job", "old",
        "--no-warn", "wide-selector")
