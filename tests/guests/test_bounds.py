@@ -38,9 +38,9 @@ def test_limits_are_enforced(lab: Lab) -> None:
     expect(lab, "--memory 16M", USE_64_MIB, 137, "over its memory limit")
     assert "over its memory limit" in lab.do("failures")
     expect(lab, "--memory 16M --as nobody", USE_64_MIB, 137, "over its memory limit")
-    expect(lab, "--memory 16M --as nobody", f"{OWN_GROUP}; echo max >memory.max",
+    expect(lab, "--memory 16M --as nobody --shell sh", f"{OWN_GROUP}; echo max >memory.max",
            2, "Permission denied")
-    expect(lab, "--processes 4", "for i in 1 2 3 4 5; do sleep 5 & done; wait",
+    expect(lab, "--processes 4 --shell sh", "for i in 1 2 3 4 5; do sleep 5 & done; wait",
            2, "its limit of 4 processes")
     expect(lab, "--cpus 0.2",
            f"{OWN_GROUP}; timeout 3 sh -c 'while :; do :; done'; cat cpu.max cpu.stat",
