@@ -8,7 +8,7 @@
 #include "server/control/lock_wait.h"
 #include "server/jobs/mistakes/outdated_key.h"
 #include "server/jobs/mistakes/service_mistakes.h"
-#include "server/jobs/mistakes/stored_mistakes.h"
+#include "server/jobs/stored_mistakes.h"
 
 typedef Nodelink__V1__SubmitTaskRequest Submit;
 typedef Nodelink__V1__CreateRunRequest Create;

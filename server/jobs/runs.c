@@ -21,12 +21,12 @@
 #include "common/proto/runs.h"
 #include "server/base/feature_version.h"
 #include "server/jobs/job_access.h"
-#include "server/jobs/mistakes/stored_mistakes.h"
 #include "server/jobs/pace.h"
 #include "server/jobs/rollout.h"
 #include "server/jobs/schedule_job.h"
 #include "server/jobs/schedule_times.h"
 #include "server/jobs/schedule_turns.h"
+#include "server/jobs/stored_mistakes.h"
 
 enum {
     TICK_MS = 100,

@@ -188,7 +188,7 @@ static void add_changed_checks(const struct nl_stored *object, const struct nl_s
     }
 }
 
-// NOLINTNEXTLINE(misc-no-recursion): from a schedule to its job, and from that to its steps
+// Follows the references from a schedule to its job, and from that to its steps.
 static void add_shell_changes(const struct cluster *c, const struct nl_stored *object,
                               const ProtobufCMessage *definition, int depth, json_t *entries) {
     const struct nl_stored s = nl_stored_describe(definition);

@@ -1,7 +1,7 @@
 // Applies common/mistakes/stored.h when work starts. Nothing is checked when an object changes, so
 // the cost does not grow with the number of schedules. Loop thread.
-#ifndef NODELINK_SERVER_JOBS_MISTAKES_STORED_MISTAKES_H
-#define NODELINK_SERVER_JOBS_MISTAKES_STORED_MISTAKES_H
+#ifndef NODELINK_SERVER_JOBS_STORED_MISTAKES_H
+#define NODELINK_SERVER_JOBS_STORED_MISTAKES_H
 
 #include "cluster/state/state.h"
 #include "common/mistakes/stored.h"

@@ -1,4 +1,4 @@
-#include "server/jobs/mistakes/stored_mistakes.h"
+#include "server/jobs/stored_mistakes.h"
 
 #include <string.h>
 
