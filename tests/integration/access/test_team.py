@@ -200,7 +200,8 @@ def test_a_schedule_is_visible_with_all_hosts_that_it_can_reach(t):
         ("admin", "*", ["--job", "deploy"], DB_TEAM),
         ("admin", "*", [], set()),
         ("admin", "a1,a3", [], set()),
-        ("admin", "a1,.os=plan9", [], set()),  # only a1 matches now, but facts change
+        # Only a1 matches now, but facts change.
+        ("admin", "a1,.os=plan9", ["--no-warn", "wide-selector"], set()),
         ("admin", "role=db", ["--batch", "1", "--check", "true", "--check-on", "a3"], set()),
         ("admin", "role=none", [], set()),
     ]:
@@ -211,7 +212,7 @@ def test_a_schedule_is_visible_with_all_hosts_that_it_can_reach(t):
 
 def save_release(t, *flags):
     t.do("admin", "job", "set", "roll", "--on", "role=db", "--batch", "1", "--pause", "ask", *flags,
-         "--", "true")
+         "--no-warn", "lost-limit", "--", "true")
     t.do("admin", "job", "set", "release", "--step", "roll")
 
 
@@ -343,7 +344,8 @@ def test_failures_show_the_hosts_of_the_team(t):
 def test_a_list_that_takes_several_passes_is_complete(t):
     schedules = [{"name": f"s{i}", "cron": YEARLY[1], "spec": {"cmd": "true"},
                   "selection": f"a{i % 3 + 1},!other{i}"} for i in range(1200)]
-    t.do("admin", "apply", "-f", "-", input=json.dumps({"schedules": schedules}))
+    t.do("admin", "apply", "-f", "-", "--no-warn", "unknown-exclusion",
+         input=json.dumps({"schedules": schedules}))
     listed = t.api("web").get("/v1/schedules").json()["schedules"]
     assert sorted(s["name"] for s in listed) == sorted(f"s{i}" for i in range(2, 1200, 3))
 

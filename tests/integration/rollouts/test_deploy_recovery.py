@@ -12,6 +12,8 @@ from http_client import Api
 VERSION = '"$NODELINK_PARAM_VERSION"'
 QUICK_VERIFY = ["--verify-timeout", "2s"]
 
+NO_LIMITS = ["--no-warn", "lost-limit"]  # for replacing a job that has hooks
+
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
@@ -84,7 +86,7 @@ def test_a_repeated_request_is_the_same_run_after_its_hosts_were_repaired(lb: Ba
 def test_a_run_without_after_does_not_finish_a_drained_host(lb: Balancer) -> None:
     save_deploy(lb)
     fail_on_a3(lb, "job", "run", "deploy")
-    lb.nl("job", "set", "deploy", "--on", WEB, "--", lb.command("deploy"))
+    lb.nl("job", "set", "deploy", "--on", WEB, *NO_LIMITS, "--", lb.command("deploy"))
     lb.nl("job", "run", "deploy", code=1)
     lb.nl("unfinished", "clear", "a3")
     lb.nl("job", "run", "deploy")
@@ -226,7 +228,7 @@ def test_a_retry_keeps_the_version_that_was_migrated(lb: Balancer) -> None:
               "--step", "deploy")
 
     for name in ("migrate", "deploy"):
-        lb.nl("job", "set", name, "--on", "a1", "--param", "version=0", "--",
+        lb.nl("job", "set", name, "--on", "a1", "--param", "version=0", *NO_LIMITS, "--",
               lb.command(name, VERSION))
     save_release("1")
     lb.set("fail-deploy-a1")
@@ -246,7 +248,7 @@ def test_a_retry_keeps_the_version_that_was_migrated(lb: Balancer) -> None:
 def test_a_retry_keeps_a_default_that_steps_have_shared(lb: Balancer, default: str,
                                                         deployed: str) -> None:
     def save_step(name: str, version: str) -> None:
-        lb.nl("job", "set", name, "--on", "a1", "--param", f"version={version}", "--",
+        lb.nl("job", "set", name, "--on", "a1", "--param", f"version={version}", *NO_LIMITS, "--",
               lb.command(name, VERSION))
 
     save_step("migrate", "1")
@@ -353,7 +355,8 @@ def test_a_retry_explains_how_to_replace_a_deleted_check_host(tmp_path: Path) ->
 
 
 def test_a_changed_host_is_not_reported_as_not_started(lb: Balancer) -> None:
-    lb.nl("job", "set", "deploy", "--on", "a1", "--verify", "true", "--", lb.command("deploy"))
+    lb.nl("job", "set", "deploy", "--on", "a1", "--verify", "true", *NO_LIMITS, "--",
+          lb.command("deploy"))
     lb.nl("user", "add", "ci", "--role", "operator")
     token = lb.nl("token", "create", "--user", "ci").stdout.strip()
     lb.set("hold-deploy-a1")

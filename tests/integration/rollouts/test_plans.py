@@ -354,7 +354,7 @@ def test_an_older_client_cannot_drop_rules_in_a_retry(fleet: Cluster, api: Api, 
     with channel, pytest.raises(grpc.RpcError, match=f"'{field}', which this client would drop"):
         control.CreateRun(stubs()["control"].CreateRunRequest(plan=plan))
     results(api, api.ask("POST", "/v1/runs", plan).json()["id"])
-    ok(fleet, "run", "--retry-failed", first["run"], flag, "", "--", "true")
+    ok(fleet, "run", "--retry-failed", first["run"], "--unset", flag[2:], "--", "true")
 
 
 def test_a_retry_drops_the_host_that_left_the_job(fleet: Cluster, tmp_path: Path) -> None:

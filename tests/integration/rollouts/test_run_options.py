@@ -99,7 +99,9 @@ def test_pick_cannot_skip_busy_hosts(f: Fleet) -> None:
     assert "step migrate: overlap 'skip-host'" in f.refused(*release)
     f.ok("job", "set", "migrate", "--on", "a1", "--", "true")
     f.ok(*release)
-    f.release()
+    pick = ["job", "edit", "migrate", "--pick", 1]
+    assert "[broken-dependent]" in f.refused(*pick)
+    f.ok(*pick, "--no-warn", "broken-dependent")
     assert "combined with pick" in f.refused("schedule", "run-now", "s")
 
 
