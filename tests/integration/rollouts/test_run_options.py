@@ -631,8 +631,8 @@ def test_a_rule_without_effect_is_refused(f: Fleet, rules: dict[str, Any], messa
     ({"check": {"cmd": "true", "agent": "a4"}}, "no batches"),
     ({"ask": True, "pause_ms": 1000, "batches": [1]}, "exclude each other"),
 ])
-def test_a_rule_without_effect_is_refused(f: Fleet, rules: dict[str, Any],
-                                          message: str) -> None:
+def test_a_batch_rule_without_effect_needs_no_warn(f: Fleet, rules: dict[str, Any],
+                                                   message: str) -> None:
     spec, name = {"cmd": "true"}, new_id("idle")
     run = rules | {"selection": "a1", "spec": spec}
     for method, path, body in [("POST", "/v1/runs", run), ("PUT", f"/v1/jobs/{name}", rules | spec),
