@@ -17,7 +17,8 @@ enum { PREFIX_LEN = sizeof PREFIX - 1, NAME_SIZE = 32 };
 static const char *const OURS[] = {"ADDR",        "TOKEN",           "CACERT",
                                    "CLIENT_CERT", "CLIENT_KEY",      "REQUEST_ID",
                                    "CLUSTER",     "PROXY",           "PROXY_PASSWORD_FILE",
-                                   "STRICT",      "GITHUB_AUDIENCE", NULL};
+                                   "STRICT",      "GITHUB_AUDIENCE", "INSECURE",
+                                   NULL};
 // Prefixes of the variables that belong to agents, tasks, `local up` and tests.
 static const char *const OTHERS[] = {"AGENT_",    "TASK_ID",    "ATTEMPT", "HTTP",
                                      "FAILPOINT", "JOIN_TOKEN", "SECRETS", "PARAM_",

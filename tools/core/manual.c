@@ -62,6 +62,7 @@ static const char ENVIRONMENT[] =
     "  NODELINK_CLIENT_KEY  File with the private key of the client certificate\n"
     "  NODELINK_PROXY  HTTP proxy, as http://[USER@]HOST:PORT\n"
     "  NODELINK_PROXY_PASSWORD_FILE  File with the password of the proxy user\n"
+    "  NODELINK_INSECURE  If true and no CA is set, send the token unencrypted to any address\n"
     "  NODELINK_STRICT  If true, has the same effect as --strict\n"
     "  NODELINK_REQUEST_ID  Request id to record in the logs of nodes and agents\n"
     "  TRACEPARENT  W3C trace context; the tasks that you start become part of this trace\n"

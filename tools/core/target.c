@@ -391,7 +391,12 @@ int nl_target_load_connection(struct nl_cli *cli) {
     }
     choose_request_id(cli);
     choose_trace(cli);
-    cli->target.insecure = cli->insecure;
+    // Unlike the flag, the variable never turns TLS off, because it also reaches other clusters.
+    const char *insecure = nl_environment("NODELINK_INSECURE");
+    if (insecure != NULL && nl_parse_bool(insecure, &cli->target.insecure) != NL_OK) {
+        return nl_cli_usage(cli, "NODELINK_INSECURE is '%.64s'; set it to true or false", insecure);
+    }
+    cli->target.insecure = cli->target.insecure || cli->insecure;
     return cli->insecure ? NL_EXIT_OK : load_tls(cli);
 }
 

@@ -21,7 +21,8 @@ static int open_link(const struct nl_cli *cli, const Nodelink__V1__CreateBrowser
                      bool print) {
     struct nl_url url;
     bool is_url = nl_url_parse(reply->web_url, &url);
-    if (is_url && !url.https && !nl_url_is_loopback(&url) && !cli->insecure) {
+    bool allows_plaintext = cli->target.insecure && cli->target.tls.ca_file == NULL;
+    if (is_url && !url.https && !nl_url_is_loopback(&url) && !allows_plaintext) {
         return nl_login_fail(cli, "FAILED_PRECONDITION",
                              "set public-url on the nodes to an https address; for a cluster "
                              "without TLS, add --insecure",

@@ -76,6 +76,9 @@ def test_a_token_leaves_loopback_only_with_insecure(plain: Cluster, tmp_path: pa
                 assert done.returncode != 0 and "add --insecure" in done.stderr, done
         assert select.select([listener], [], [], 0)[0] == [], "the client connected"
     ok(plain.nl("whoami", "--addr", off_loopback(node), "--insecure"))
+    allowed = {"NODELINK_ADDR": off_loopback(node), "NODELINK_INSECURE": "true"}
+    ok(plain.nl("ssh", "a1", "true", env=allowed))
+    ok(plain.nl("login", "--invite", code, env=allowed | {"XDG_CONFIG_HOME": str(tmp_path)}))
     ok(plain.nl("whoami", "--addr", node.replace("127.0.0.1", "localhost")))
 
 
