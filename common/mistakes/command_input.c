@@ -80,7 +80,7 @@ static enum nl_input_use use_of_copier(const Program *program, bool has_output) 
 }
 
 // For filters such as sort and grep, whose first operand may be a pattern or a script.
-static enum nl_input_use use_of_filter(const Program *program) {
+static enum nl_input_use use_of_filter(const Program *program, bool has_output) {
     bool is_grep = nl_shell_name_in(program->name, "grep egrep fgrep");
     bool has_script = is_grep || nl_shell_name_in(program->name, "sed awk gawk mawk jq");
     if (is_grep && nl_shell_has_option(program, "rR")) {
@@ -92,7 +92,12 @@ static enum nl_input_use use_of_filter(const Program *program) {
         operands -= program->args[i - 1].value[0] == '-' && value[0] != '\0' &&
                     value[strspn(value, "0123456789,+")] == '\0';
     }
-    return operands > (has_script ? 1U : 0U) ? unused_unless_named(program) : NL_INPUT_LIKELY;
+    if (operands > (has_script ? 1U : 0U)) {
+        return unused_unless_named(program);
+    }
+    // awk and jq can also print without reading.
+    bool only_filters = !nl_shell_name_in(program->name, "awk gawk mawk jq logger");
+    return has_output && only_filters ? NL_INPUT_REQUIRED : NL_INPUT_LIKELY;
 }
 
 static enum nl_input_use use_of_shell(const Program *shell) {
@@ -241,7 +246,7 @@ static enum nl_input_use use_of_program(const Program *program, bool has_output)
     if (nl_shell_name_in(name,
                          "grep egrep fgrep sed awk gawk mawk jq sort uniq head tail wc cut "
                          "tac nl od md5sum sha1sum sha256sum sha512sum logger")) {
-        return use_of_filter(program);
+        return use_of_filter(program, has_output);
     }
     if (nl_shell_is_shell(name)) {
         return use_of_shell(program);

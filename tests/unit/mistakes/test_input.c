@@ -26,6 +26,8 @@ static void required(void **state) {
     static const char *const COMMANDS[] = {
         "cat >/d/$NODELINK_AGENT_ID.conf",
         "cat - >>f",
+        "sort -u >f",
+        "sed s/a/b/ >f",
         "cat | foo",
         "cd x && cat >y",
         "(umask 077; cat >y) 2>log",
