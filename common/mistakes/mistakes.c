@@ -20,7 +20,6 @@ static const char *const RULE_NAMES[NL_RULE_COUNT] = {
     [NL_RULE_EMPTY_VALUE] = "empty-value",
     [NL_RULE_SKIPPED_FILE] = "skipped-file",
     [NL_RULE_LITERAL_TARGET] = "literal-target",
-    [NL_RULE_DIRECTORY_OWNER] = "directory-owner",
     [NL_RULE_EMPTY_INPUT] = "empty-input",
     [NL_RULE_EMPTY_SECRET] = "empty-secret",
     [NL_RULE_UNQUOTED_PARAMETER] = "unquoted-parameter",
@@ -28,31 +27,31 @@ static const char *const RULE_NAMES[NL_RULE_COUNT] = {
     [NL_RULE_SECRET_VARIABLE] = "secret-variable",
     [NL_RULE_NO_EFFECT] = "no-effect",
     [NL_RULE_SCHEDULE_CONFLICT] = "schedule-conflict",
-    [NL_RULE_IMPOSSIBLE_TIME] = "impossible-time",
     [NL_RULE_PARAMETER_AS_CODE] = "parameter-as-code",
     [NL_RULE_LAST_HOST] = "last-host",
     [NL_RULE_LOCK_IN_DOUBT] = "lock-in-doubt",
     [NL_RULE_MIXED_VERSIONS] = "mixed-versions",
-    [NL_RULE_EARLY_ROTATION] = "early-rotation",
     [NL_RULE_MISSING_UNIT] = "missing-unit",
     [NL_RULE_NESTED_COPY] = "nested-copy",
     [NL_RULE_LOST_SECRETS] = "lost-secrets",
     [NL_RULE_MISSING_SECRETS] = "missing-secrets",
     [NL_RULE_LOST_LIMIT] = "lost-limit",
     [NL_RULE_BROKEN_DEPENDENT] = "broken-dependent",
-    [NL_RULE_LABEL_LIST] = "label-list",
     [NL_RULE_LINE_ENDINGS] = "line-endings",
     [NL_RULE_UNKNOWN_VARIABLE] = "unknown-variable",
-    [NL_RULE_OUTDATED_RETRY] = "outdated-retry",
     [NL_RULE_UNKNOWN_EXCLUSION] = "unknown-exclusion",
     [NL_RULE_REPEATED_FLAG] = "repeated-flag",
-    [NL_RULE_IGNORED_INTERPRETER] = "ignored-interpreter",
     [NL_RULE_UNCHECKED_CANARY] = "unchecked-canary",
     [NL_RULE_SINGLE_BATCH] = "single-batch",
     [NL_RULE_TASK_LABEL] = "task-label",
     [NL_RULE_FORCED_REBOOT] = "forced-reboot",
     [NL_RULE_IGNORED_TIMEZONE] = "ignored-timezone",
 };
+
+// Scripts and stored definitions may still turn these off.
+static const char *const DELETED_RULES[] = {
+    "directory-owner", "early-rotation", "ignored-interpreter", "impossible-time", "label-list",
+    "outdated-retry",  nullptr};
 
 const char *nl_mistake_rule_name(enum nl_mistake_rule rule) {
     assert(rule < NL_RULE_COUNT);
@@ -76,7 +75,8 @@ void nl_mistakes_silence(struct nl_mistakes *found, char *const *names, size_t n
 
 bool nl_mistakes_names_ok(char *const *names, size_t n_names, char problem[NL_MISTAKE_LINE_SIZE]) {
     size_t i = 0;
-    while (i < n_names && find_rule(names[i]) < NL_RULE_COUNT) {
+    while (i < n_names &&
+           (find_rule(names[i]) < NL_RULE_COUNT || nl_text_is_listed(names[i], DELETED_RULES))) {
         i++;
     }
     if (i == n_names) {

@@ -20,7 +20,6 @@ enum nl_mistake_rule {
     NL_RULE_EMPTY_VALUE,
     NL_RULE_SKIPPED_FILE,
     NL_RULE_LITERAL_TARGET,
-    NL_RULE_DIRECTORY_OWNER,
     NL_RULE_EMPTY_INPUT,
     NL_RULE_EMPTY_SECRET,
     NL_RULE_UNQUOTED_PARAMETER,
@@ -28,25 +27,20 @@ enum nl_mistake_rule {
     NL_RULE_SECRET_VARIABLE,
     NL_RULE_NO_EFFECT,
     NL_RULE_SCHEDULE_CONFLICT,
-    NL_RULE_IMPOSSIBLE_TIME,
     NL_RULE_PARAMETER_AS_CODE,
     NL_RULE_LAST_HOST,
     NL_RULE_LOCK_IN_DOUBT,
     NL_RULE_MIXED_VERSIONS,
-    NL_RULE_EARLY_ROTATION,
     NL_RULE_MISSING_UNIT,
     NL_RULE_NESTED_COPY,
     NL_RULE_LOST_SECRETS,
     NL_RULE_MISSING_SECRETS,
     NL_RULE_LOST_LIMIT,
     NL_RULE_BROKEN_DEPENDENT,
-    NL_RULE_LABEL_LIST,
     NL_RULE_LINE_ENDINGS,
     NL_RULE_UNKNOWN_VARIABLE,
-    NL_RULE_OUTDATED_RETRY,  // never reported, but --no-warn accepts the name
     NL_RULE_UNKNOWN_EXCLUSION,
     NL_RULE_REPEATED_FLAG,
-    NL_RULE_IGNORED_INTERPRETER,
     NL_RULE_UNCHECKED_CANARY,
     NL_RULE_SINGLE_BATCH,
     NL_RULE_TASK_LABEL,
@@ -66,13 +60,13 @@ static_assert(NL_RULE_COUNT < 64, "a set of rules has a bit for each");
      NL_RULE_BIT(NL_RULE_SINGLE_BATCH))
 
 // The rules about one change or one call of the client. --no-warn does not store them in a
-// definition, where they would stay off for later changes.
-#define NL_RULES_NOT_STORED                                                     \
-    (NL_RULE_BIT(NL_RULE_LOST_SECRETS) | NL_RULE_BIT(NL_RULE_MISSING_SECRETS) | \
-     NL_RULE_BIT(NL_RULE_LOST_LIMIT) | NL_RULE_BIT(NL_RULE_BROKEN_DEPENDENT) |  \
-     NL_RULE_BIT(NL_RULE_LABEL_LIST) | NL_RULE_BIT(NL_RULE_UNKNOWN_VARIABLE) |  \
-     NL_RULE_BIT(NL_RULE_OUTDATED_RETRY) | NL_RULE_BIT(NL_RULE_MISSING_UNIT) |  \
-     NL_RULE_BIT(NL_RULE_NESTED_COPY) | NL_RULE_BIT(NL_RULE_REPEATED_FLAG) |    \
+// definition, where they would stay off for later changes. Nor does it store a deleted rule.
+#define NL_RULES_NOT_STORED                                                      \
+    (NL_RULE_BIT(NL_RULE_LOST_SECRETS) | NL_RULE_BIT(NL_RULE_MISSING_SECRETS) |  \
+     NL_RULE_BIT(NL_RULE_LOST_LIMIT) | NL_RULE_BIT(NL_RULE_BROKEN_DEPENDENT) |   \
+     NL_RULE_BIT(NL_RULE_EMPTY_SECRET) | NL_RULE_BIT(NL_RULE_UNKNOWN_VARIABLE) | \
+     NL_RULE_BIT(NL_RULE_COUNT) | NL_RULE_BIT(NL_RULE_MISSING_UNIT) |            \
+     NL_RULE_BIT(NL_RULE_NESTED_COPY) | NL_RULE_BIT(NL_RULE_REPEATED_FLAG) |     \
      NL_RULE_BIT(NL_RULE_TASK_LABEL))
 
 enum nl_mistake_level {
@@ -85,7 +79,7 @@ enum { NL_MISTAKES_MAX = 8, NL_MISTAKE_TEXT_SIZE = 320, NL_MISTAKE_LINE_SIZE = 9
 struct nl_mistake {
     enum nl_mistake_rule rule;
     enum nl_mistake_level level;
-    bool stored;                      // a stored definition has it, so it is never refused
+    bool stored;                      // it was saved earlier, so an edit may keep it
     char source[NL_REVISION_SIZE];    // the checksum of the command that has it; or empty
     char field[32];                   // of the JSON form, such as "verify"; or empty
     char text[NL_MISTAKE_TEXT_SIZE];  // what would happen
@@ -103,7 +97,7 @@ struct nl_mistakes {
 const char *nl_mistake_rule_name(enum nl_mistake_rule rule);
 // Turns the named rules off, and ignores other names.
 void nl_mistakes_silence(struct nl_mistakes *found, char *const *names, size_t n_names);
-// Returns whether every name is a rule. If not, explains that in `problem`.
+// Returns whether every name is a rule, or was one. If not, explains that in `problem`.
 bool nl_mistakes_names_ok(char *const *names, size_t n_names, char problem[NL_MISTAKE_LINE_SIZE]);
 
 // Adds a mistake unless its rule is off. Long texts are cut. `text` and `fix` are phrases that
