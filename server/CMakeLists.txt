@@ -34,7 +34,7 @@ set_source_files_properties(http/page.c PROPERTIES
 
 nl_library(nl_server
     FOLDERS base auth setup jobs jobs/mistakes jobs/search agents output node uploads notify control control/config control/notify
-        control/forward control/run_watch control/runs login http http/gather
+        control/forward control/run_watch control/runs login http http/gather http/monitoring
     SOURCES dev.c notify.c program.c server.c server_stop.c tls_reload.c
     LINK nl_cluster nl_state nl_rpc nl_http nl_json nl_health nl_contexts nl_tree nl_trace nl_mistakes nl_selector nl_base nl_docker_rules nl_proto nl::uv nl::xxhash
     PRIVATE_LINK nl::curl nl::glib nl::zlib)

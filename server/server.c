@@ -37,7 +37,7 @@
 #include "server/control/peer_service.h"
 #include "server/control/upload.h"
 #include "server/http/api.h"
-#include "server/http/readiness.h"
+#include "server/http/monitoring/readiness.h"
 #include "server/http/sse.h"
 #include "server/jobs/runs.h"
 #include "server/login/service.h"

@@ -13,7 +13,7 @@
 #include "server/control/control.h"
 #include "server/control/input.h"
 #include "server/control/upload.h"
-#include "server/http/readiness.h"
+#include "server/http/monitoring/readiness.h"
 #include "server/http/sse.h"
 #include "server/jobs/runs.h"
 #include "server/login/service.h"

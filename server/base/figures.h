@@ -1,5 +1,6 @@
-// The node's metric counters, which http/metrics.h exports. They are plain numbers, incremented on
-// the loop thread where each event happens. No metric label takes its value from client input.
+// The node's metric counters, which http/monitoring/metrics.h exports. They are plain numbers,
+// incremented on the loop thread where each event happens. No metric label takes its value from
+// client input.
 #ifndef NODELINK_SERVER_BASE_FIGURES_H
 #define NODELINK_SERVER_BASE_FIGURES_H
 

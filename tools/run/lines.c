@@ -1,4 +1,4 @@
-// Prints the output of many hosts as it arrives, in whole lines.
+// Prints the output of many hosts as it arrives, in whole lines, and the progress line below it.
 #include <string.h>
 #include <unistd.h>
 
@@ -109,4 +109,23 @@ void nl_run_job_print(struct nl_run_job *job, enum nl_stream stream, const uint8
 void nl_run_job_flush(struct nl_run_job *job) {
     flush_line(job, NL_STDOUT, false);
     flush_line(job, NL_STDERR, false);
+}
+
+void nl_run_many_clear(struct nl_run_many *m) {
+    if (m->shown) {
+        fputs("\r\033[K", stderr);
+        m->shown = false;
+    }
+}
+
+void nl_run_many_show_progress(uv_timer_t *timer) {
+    struct nl_run_many *m = timer->data;
+    char more[200] = "";
+    if (m->plan->progress != NULL) {
+        m->plan->progress(m, more, sizeof more);
+    }
+    fprintf(stderr, "\r\033[K%zu of %zu done, %zu failed, %zu running%s%s", m->done - m->unused,
+            m->n - m->unused, m->failed, m->active, m->cancelled ? ", cancelling" : "", more);
+    fflush(stderr);
+    m->shown = true;
 }

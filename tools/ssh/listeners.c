@@ -15,8 +15,8 @@
 #include "common/base/text.h"
 #include "common/forward/mux.h"
 #include "common/proto/streams.h"
+#include "tools/client/owner_node.h"
 #include "tools/core/interrupt.h"
-#include "tools/run/owner_node.h"
 #include "tools/ssh/tunnel.h"
 
 // Connections wait in the kernel's queue until a tunnel has room for them. After a tunnel fails to

@@ -11,9 +11,9 @@
 #include "common/base/err.h"
 #include "common/proto/messages.h"
 #include "common/proto/streams.h"
+#include "tools/client/owner_node.h"
 #include "tools/core/interrupt.h"
 #include "tools/core/write.h"
-#include "tools/run/owner_node.h"
 
 // PATIENCE_MS is long enough to outlast a node failure, which briefly disconnects the agent and the
 // client. The agent waits KEEP_MS for a client that is suspended or was killed.

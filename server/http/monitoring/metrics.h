@@ -1,8 +1,8 @@
 // What a node counts (base/figures.h), its queues and the cluster's state as a page for Prometheus.
 //
 // Loop thread.
-#ifndef NODELINK_SERVER_HTTP_METRICS_H
-#define NODELINK_SERVER_HTTP_METRICS_H
+#ifndef NODELINK_SERVER_HTTP_MONITORING_METRICS_H
+#define NODELINK_SERVER_HTTP_MONITORING_METRICS_H
 
 #include "common/base/buf.h"
 #include "server/node/schedule_census.h"

@@ -1,7 +1,7 @@
 // Connects the client to the node that an agent is connected to (its owner). For tasks with much
 // input or output, this avoids forwarding the data through a second node.
-#ifndef NODELINK_TOOLS_RUN_OWNER_NODE_H
-#define NODELINK_TOOLS_RUN_OWNER_NODE_H
+#ifndef NODELINK_TOOLS_CLIENT_OWNER_NODE_H
+#define NODELINK_TOOLS_CLIENT_OWNER_NODE_H
 
 #include <nodelink/v1/control.pb-c.h>
 

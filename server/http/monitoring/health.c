@@ -11,8 +11,8 @@
 #include "server/control/control.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
-#include "server/http/metrics.h"
-#include "server/http/readiness.h"
+#include "server/http/monitoring/metrics.h"
+#include "server/http/monitoring/readiness.h"
 
 enum { PAGE_BYTES_MAX = 4 * 1024 * 1024, RPC_PAGE_BYTES_MAX = PAGE_BYTES_MAX - 4096 };
 

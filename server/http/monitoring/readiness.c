@@ -1,4 +1,4 @@
-#include "server/http/readiness.h"
+#include "server/http/monitoring/readiness.h"
 
 #include <errno.h>
 #include <netdb.h>

@@ -1,4 +1,4 @@
-#include "tools/run/owner_node.h"
+#include "tools/client/owner_node.h"
 
 #include "common/base/err.h"
 

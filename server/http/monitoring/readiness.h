@@ -3,8 +3,8 @@
 // whoever asks meanwhile, or within a second after, shares the result.
 //
 // Loop thread.
-#ifndef NODELINK_SERVER_HTTP_READINESS_H
-#define NODELINK_SERVER_HTTP_READINESS_H
+#ifndef NODELINK_SERVER_HTTP_MONITORING_READINESS_H
+#define NODELINK_SERVER_HTTP_MONITORING_READINESS_H
 
 #include "server/base/parts.h"
 

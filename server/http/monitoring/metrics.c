@@ -1,4 +1,4 @@
-#include "server/http/metrics.h"
+#include "server/http/monitoring/metrics.h"
 #include "cluster/state/notify.h"
 #include "common/proto/runs.h"
 
