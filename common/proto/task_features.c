@@ -82,12 +82,20 @@ void nl_task_declare_features(Nodelink__V1__Hello *hello) {
     hello->input = hello->hosts = hello->shells = true;
 }
 
-// Names the part of a command that an agent which does not choose the shell would skip silently.
-static const char *find_misread_part(const Nodelink__V1__TaskSpec *spec,
-                                     struct nl_agent_features declared) {
+struct nl_agent_features nl_task_shell_features(const char *version,
+                                                Nodelink__V1__HostFacts *facts) {
+    Nodelink__V1__Hello hello = NODELINK__V1__HELLO__INIT;
+    hello.version = nl_message_text(version);
+    hello.facts = facts;
+    hello.shells = hello.version[0] != '\0';
+    return nl_task_agent_features(&hello);
+}
+
+const char *nl_task_misread_part(const Nodelink__V1__TaskSpec *spec,
+                                 struct nl_agent_features declared) {
     struct nl_interpreter line;
     bool is_inline = nl_script_form(spec->argv, spec->n_argv) == NL_SCRIPT_INLINE;
-    if ((spec->n_argv > 0 && !is_inline) || !nl_spec_uses_shell(spec)) {
+    if (declared.chooses_shell || (spec->n_argv > 0 && !is_inline) || !nl_spec_uses_shell(spec)) {
         return nullptr;
     }
     for (size_t i = 0; i < spec->n_no_warn; i++) {
@@ -124,7 +132,7 @@ const char *nl_task_undeclared_feature(const Nodelink__V1__TaskSpec *spec,
     if (!declared.secrets && spec->secrets != nullptr) {
         return "secrets";
     }
-    return declared.chooses_shell ? nullptr : find_misread_part(spec, declared);
+    return nl_task_misread_part(spec, declared);
 }
 
 void nl_task_copy_options(Nodelink__V1__ShellOptions *options, const Nodelink__V1__TaskSpec *spec) {

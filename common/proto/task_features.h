@@ -23,8 +23,15 @@ struct nl_agent_features {
     bool busybox;  // its /bin/sh
 };
 struct nl_agent_features nl_task_agent_features(const Nodelink__V1__Hello *hello);
+// The same for an agent's record, from which only the fields about the choice of the shell can be
+// derived. Both arguments may be NULL.
+struct nl_agent_features nl_task_shell_features(const char *version,
+                                                Nodelink__V1__HostFacts *facts);
 // Sets the flag of every feature in an agent's Hello.
 void nl_task_declare_features(Nodelink__V1__Hello *hello);
+// Names the part of the command that the agent would skip silently, or returns NULL.
+const char *nl_task_misread_part(const Nodelink__V1__TaskSpec *spec,
+                                 struct nl_agent_features declared);
 // Names a feature that the task uses and that the agent has not declared, or returns NULL.
 const char *nl_task_undeclared_feature(const Nodelink__V1__TaskSpec *spec,
                                        struct nl_agent_features declared);

@@ -32,6 +32,7 @@
 #include "server/jobs/run_records.h"
 #include "server/jobs/search/agent_search.h"
 #include "server/jobs/selection.h"
+#include "server/jobs/stored_mistakes.h"
 #include "server/jobs/work_access.h"
 #include "server/notify/targets.h"
 
@@ -324,12 +325,15 @@ static void start_run_creation(struct nl_server *server, struct nl_rpc_call *cal
         !nl_run_is_as_previewed(op, request->run_id, plan, request->if_plan)) {
         return;
     }
-    char why[NL_NOTIFY_WHY];
+    char why[NL_NOTIFY_WHY], too_old[NL_STORED_REFUSAL_SIZE];
+    const struct nl_state *state = nl_cluster_state(server->cluster);
+    bool is_new = nl_state_run(state, request->run_id) == NULL;
     if (!known) {
         nl_control_op_fail(op, NL_RPC_NOT_FOUND, NL_RUN_NO_CHECK, missing,
                            nl_run_hook_on(plan, missing));
-    } else if (nl_state_run(nl_cluster_state(server->cluster), request->run_id) == NULL &&
-               !nl_notify_settings_ok(nl_cluster_state(server->cluster), plan->notify, why)) {
+    } else if (is_new && nl_plan_needs_newer_agent(state, plan, too_old)) {
+        nl_control_op_fail(op, NL_RPC_FAILED_PRECONDITION, "%s", too_old);
+    } else if (is_new && !nl_notify_settings_ok(state, plan->notify, why)) {
         nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT, "%s", why);
     } else if (nl_run_takes_secrets(op, plan) && nl_submit_has_room(op, bytes)) {
         propose_or_preview(op);

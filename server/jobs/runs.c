@@ -240,6 +240,9 @@ static int build_current_plan(const struct nl_state *state, Nodelink__V1__Schedu
     } else if (rv == NL_OK && nl_schedule_pick_problem(&schedule, schedule.plan) != NULL) {
         snprintf(error, error_size, "%s", nl_schedule_pick_problem(&schedule, schedule.plan));
         rv = NL_EINVAL;
+    } else if (rv == NL_OK && nl_plan_needs_newer_agent(state, schedule.plan, mistake)) {
+        nl_text_format(error, error_size, "%s", mistake);
+        rv = NL_EINVAL;
     } else if (rv == NL_OK) {
         rv = store_plan_in_command(rollout.made.plan, m);
     }

@@ -2,6 +2,10 @@
 
 #include <string.h>
 
+#include "common/base/text.h"
+#include "common/proto/plan.h"
+#include "common/proto/task_features.h"
+
 struct work {
     const struct nl_state *state;
     char *const *hosts;
@@ -83,4 +87,46 @@ bool nl_request_has_stored_mistake(const struct nl_state *state, const ProtobufC
            is_refused(&(struct work){state, plan->agents, plan->n_agents},
                       job != nullptr ? &job->base : nullptr, create->selection, rules.silenced,
                       why);
+}
+
+static bool is_too_new(const struct work *work, const Nodelink__V1__TaskSpec *spec,
+                       const char *role, char why[NL_STORED_REFUSAL_SIZE]) {
+    bool parsed[2][2] = {};  // once for each kind of agent, however many hosts there are
+    for (size_t i = 0; i < work->n_hosts; i++) {
+        const struct nl_agent *agent = nl_state_agent(work->state, work->hosts[i]);
+        // A host that may never connect must not block the others.
+        if (agent == nullptr || agent->connection == NL_AGENT_NEVER_CONNECTED ||
+            agent->connection >= NL_AGENT_LOST) {
+            continue;
+        }
+        struct nl_agent_features has = nl_task_shell_features(agent->version, agent->facts);
+        if (has.chooses_shell || parsed[has.bash_for_checks][has.busybox]) {
+            continue;
+        }
+        parsed[has.bash_for_checks][has.busybox] = true;
+        const char *part = nl_task_misread_part(spec, has);
+        if (part != nullptr) {
+            nl_text_format(why, NL_STORED_REFUSAL_SIZE,
+                           "the version of agent %s does not support %s, which %s of this run "
+                           "uses; upgrade the agent, or use --shell bash without a #! line",
+                           agent->id, part, role);
+            return true;
+        }
+    }
+    return false;
+}
+
+bool nl_plan_needs_newer_agent(const struct nl_state *state, const Nodelink__V1__RunPlan *plan,
+                               char why[NL_STORED_REFUSAL_SIZE]) {
+    for (struct nl_plan_command c = {.plan = plan}; nl_plan_next_command(&c);) {
+        const struct work work = c.is_hook && c.spec->agent_id[0] != '\0'
+                                     ? (struct work){state, &c.spec->agent_id, 1}
+                                     : (struct work){state, c.part->agents, c.part->n_agents};
+        // Without `before`, a main command that does not start leaves its host unchanged.
+        if ((!c.is_main || c.part->before != nullptr) &&
+            is_too_new(&work, c.spec, c.is_main ? "the command" : "a hook or check", why)) {
+            return true;
+        }
+    }
+    return false;
 }

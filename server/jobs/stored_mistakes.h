@@ -14,5 +14,9 @@ bool nl_schedule_has_stored_mistake(const struct nl_state *state,
 // is a retry.
 bool nl_request_has_stored_mistake(const struct nl_state *state, const ProtobufCMessage *request,
                                    char why[NL_STORED_REFUSAL_SIZE]);
+// For a completed plan with a hook or check that an older agent cannot run. That would otherwise
+// fail in the middle of a batch, and leave its hosts out of service.
+bool nl_plan_needs_newer_agent(const struct nl_state *state, const Nodelink__V1__RunPlan *plan,
+                               char why[NL_STORED_REFUSAL_SIZE]);
 
 #endif

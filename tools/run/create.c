@@ -364,6 +364,7 @@ int nl_run_roll_begin(struct nl_run_many *m, struct nl_run_roll **ret) {
     }
     int rc = nl_run_read_batches(m->cli, m->plan, &c.batches);
     rc = rc == NL_EXIT_OK ? fill_plan(&c, agents) : rc;
+    rc = rc == NL_EXIT_OK ? nl_run_check_older_shell(m->cli, c.request.plan, m->plan->job) : rc;
     rc = rc == NL_EXIT_OK ? nl_run_check_key(m->cli, m->plan, (const char *const *)agents, m->n)
                           : rc;
     rc = rc == NL_EXIT_OK ? create_run(&c) : rc;

@@ -13,7 +13,9 @@
 #include "common/mistakes/command.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
+#include "common/proto/task_features.h"
 #include "common/shell/program.h"
+#include "tools/cluster/probe.h"
 #include "tools/core/empty_input.h"
 #include "tools/run/batches.h"
 
@@ -353,4 +355,91 @@ int nl_run_check_saved_command(struct nl_cli *cli, struct nl_run_plan *plan) {
     check_input(cli, plan, &found);
     nl_warnings_silence_in(cli, &plan->spec);
     return nl_warnings_report(cli, &found, NL_WARN_OF_SAVE);
+}
+
+// ---- nodes and agents of 0.5.0 ---------------------------------------------------
+
+// An agent can move to another node at any time, so every node counts.
+static bool has_older_node(const struct nl_cli *cli) {
+    enum { PROBE_MS = 3000 };
+    struct nl_client *client = nl_cli_client(cli);
+    struct nl_probes probes = {};
+    bool found = false;
+    if (client != nullptr) {
+        nl_probes_run(client, &cli->target, true, PROBE_MS, &probes);
+    }
+    for (size_t i = 0; i < probes.count; i++) {
+        const Nodelink__V1__GetStatusReply *reply = probes.items[i].reply;
+        found |= reply != nullptr && reply->header != nullptr && reply->header->rules == 0;
+    }
+    nl_probes_close(&probes);
+    nl_client_free(client);
+    return found;
+}
+
+// With a 0.5.0 node, only hooks and checks get bash for their bash syntax.
+static bool misreads(const Nodelink__V1__Agent *agent, const struct nl_plan_command *c,
+                     char text[NL_MISTAKE_TEXT_SIZE]) {
+    struct nl_agent_features has = nl_task_shell_features(agent->version, agent->facts);
+    has.bash_for_checks = (has.bash_for_checks && !c->is_main) || nl_sh_is_bash(agent->facts);
+    const char *part = agent->epoch != 0 ? nl_task_misread_part(c->spec, has) : nullptr;
+    if (part != nullptr) {
+        nl_text_format(text, NL_MISTAKE_TEXT_SIZE,
+                       "agent %s and a node are not upgraded yet, so /bin/sh would misread %s",
+                       agent->id, part);
+    }
+    return part != nullptr;
+}
+
+static bool any_host_misreads(const struct nl_cli *cli, const struct nl_plan_command *c,
+                              char text[NL_MISTAKE_TEXT_SIZE]) {
+    bool has_own_host = c->is_hook && c->spec->agent_id[0] != '\0';
+    char *const *hosts = has_own_host ? &c->spec->agent_id : c->plan->agents;
+    size_t n = has_own_host ? 1 : c->plan->n_agents;
+    bool found = false;
+    if (n == 1) {
+        Nodelink__V1__GetAgentReply *reply = read_agent(cli, hosts[0]);
+        found = reply != nullptr && misreads(reply->agent, c, text);
+        nl_rpc_message_free((ProtobufCMessage *)reply);
+        return found;
+    }
+    Nodelink__V1__ListAgentsRequest request = NODELINK__V1__LIST_AGENTS_REQUEST__INIT;
+    Nodelink__V1__ListAgentsReply *reply =
+        nl_cli_read_all(cli, "ListAgents", &request.base, nullptr, nullptr);
+    for (size_t i = 0; !found && reply != nullptr && i < reply->n_agents; i++) {
+        bool is_affected = misreads(reply->agents[i], c, text);
+        found = is_affected && n == 0;
+        for (size_t k = 0; is_affected && !found && k < n; k++) {
+            found = strcmp(hosts[k], reply->agents[i]->id) == 0;
+        }
+    }
+    nl_rpc_message_free((ProtobufCMessage *)reply);
+    return found;
+}
+
+int nl_run_check_older_shell(const struct nl_cli *cli, const Nodelink__V1__RunPlan *request,
+                             const Nodelink__V1__JobSet *job) {
+    Nodelink__V1__RunPlan plan = *request;
+    plan.spec = job != nullptr ? job->spec : plan.spec;
+    for (enum nl_plan_extra i = 0; job != nullptr && i < NL_PLAN_EXTRAS; i++) {
+        if (job->rollout != nullptr && nl_plan_extra(&plan, i) == nullptr) {
+            nl_message_copy_field(&plan.base, &job->rollout->base, NL_PLAN_EXTRA_NAMES[i]);
+        }
+    }
+    struct nl_plan_copy copy;
+    nl_plan_copy(&plan, &copy);
+    copy.plan.spec = &copy.spec;
+    nl_plan_complete(&copy.plan);
+    char text[NL_MISTAKE_TEXT_SIZE];
+    bool found = false;
+    for (struct nl_plan_command c = {.plan = &copy.plan}; !found && nl_plan_next_command(&c);) {
+        // The first test needs no round trip, and rules out ordinary commands.
+        found = nl_task_misread_part(c.spec, (struct nl_agent_features){}) != nullptr &&
+                any_host_misreads(cli, &c, text);
+    }
+    return found && has_older_node(cli)
+               ? nl_warnings_report_one(
+                     cli, NL_RULE_BASH_SYNTAX, NL_MISTAKE_HARMFUL, text,
+                     "use --shell bash without a #! line, or upgrade the nodes and agents")
+               : NL_EXIT_OK;
 }

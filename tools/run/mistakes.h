@@ -11,6 +11,10 @@ void nl_run_find_mistakes(const struct nl_cli *cli, struct nl_run_plan *plan,
 // Reports the mistakes of a command for one agent. Returns an exit code. With several agents,
 // nl_select_agents reports them.
 int nl_run_report_mistakes(struct nl_cli *cli, const char *agent, struct nl_mistakes *found);
+// Refuses a command that a 0.5.0 agent would misread, while a 0.5.0 node could pass it on. A
+// request without agents may run on any. `job` may be NULL. Returns an exit code.
+int nl_run_check_older_shell(const struct nl_cli *cli, const Nodelink__V1__RunPlan *request,
+                             const Nodelink__V1__JobSet *job);
 // Before a job or schedule is saved: adds --no-warn to the spec, and checks the standard input.
 // Returns an exit code.
 int nl_run_check_saved_command(struct nl_cli *cli, struct nl_run_plan *plan);

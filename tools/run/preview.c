@@ -9,6 +9,7 @@
 #include "common/term/escape.h"
 #include "tools/core/warnings.h"
 #include "tools/run/batches.h"
+#include "tools/run/mistakes.h"
 #include "tools/run/replay.h"
 #include "tools/run/secrets.h"
 
@@ -128,6 +129,9 @@ int nl_run_preview(struct nl_cli *cli, const struct nl_run_plan *plan,
     request.plan.spec = &spec;
     request.plan.agents = chosen->ids;
     request.plan.n_agents = chosen->n;
+    if (nl_run_check_older_shell(cli, &request.plan, plan->job) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
+    }
     Nodelink__V1__CreateRunRequest create = NODELINK__V1__CREATE_RUN_REQUEST__INIT;
     char id[NL_TASK_ID_SIZE];
     const char *key = plan->options->idempotency_key;

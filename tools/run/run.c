@@ -379,6 +379,14 @@ static int run_plan(struct nl_cli *cli, struct nl_run_plan *plan,
         plan->who.mistakes = &mistakes;
         rc = many ? NL_EXIT_OK : nl_run_report_mistakes(cli, plan->who.selection, &mistakes);
     }
+    if (rc == NL_EXIT_OK && !many) {
+        Nodelink__V1__RunPlan one = NODELINK__V1__RUN_PLAN__INIT;
+        char *agent = nl_message_text(plan->who.selection);
+        one.spec = &plan->spec;
+        one.agents = &agent;
+        one.n_agents = 1;
+        rc = nl_run_check_older_shell(cli, &one, plan->job);
+    }
     rc = rc == NL_EXIT_OK && !many ? nl_run_check_key(cli, plan, &plan->who.selection, 1) : rc;
     if (rc == NL_EXIT_OK) {
         bool input =
