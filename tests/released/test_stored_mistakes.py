@@ -5,11 +5,12 @@ import json
 import pathlib
 import shlex
 import subprocess
+import time
 from typing import Any
 
 import released
 import upgrading
-from harness import BIN, DISTANT_CRON, Cluster, wait_for
+from harness import BIN, DISTANT_CRON, Cluster, wait_for, with_enough_time
 from http_client import Api
 from notifications import add_webhook, do, wait_event
 from webhooks import Receiver
@@ -71,6 +72,19 @@ def store_objects(cluster: Cluster, gate: pathlib.Path) -> None:
     do(cluster, "schedule", "add", "zone", "a1", *YEARLY, "--env", "TZ=Asia/Tokyo", "--", "true")
 
 
+def store_overdue_schedule(cluster: Cluster) -> None:
+    """The last release refuses to edit such a schedule, so the check must not ask for that."""
+    def save(at: str) -> Any:
+        do(cluster, "schedule", "set", "overdue", WIDE, *YEARLY, "--", "true")
+        do(cluster, "schedule", "pause", "overdue")
+        return cluster.nl("schedule", "edit", "overdue", "--at", at)
+
+    assert with_enough_time(save, lambda done: "in the past" not in done.stderr).returncode == 0
+    due_ms = cluster.json("schedule", "show", "overdue")["at_ms"]
+    wait_for("its time passes", lambda: time.time() * 1000 > due_ms, 300)
+    assert "in the past" in cluster.nl("schedule", "resume", "overdue").stderr
+
+
 def check_announcement(cluster: Cluster) -> None:
     entries = check(cluster)
     assert {name: e["cause"] for name, e in entries.items() if e["refused"]} == {
@@ -116,6 +130,7 @@ def test_stored_mistakes(old: pathlib.Path, tmp_path: pathlib.Path) -> None:
     with cluster, Receiver() as receiver:
         add_webhook(cluster, receiver, tmp_path, name="hook")
         store_objects(cluster, gate)
+        store_overdue_schedule(cluster)
         failed = cluster.nl("job", "run", "gated", "--detach").stdout.strip()
         do(cluster, "run", "follow", failed, code=1)
         check_announcement(cluster)
@@ -124,6 +139,7 @@ def test_stored_mistakes(old: pathlib.Path, tmp_path: pathlib.Path) -> None:
         wait_event(receiver, "schedule.failed", "job escaped has a mistake")
         assert cluster.json("schedule", "show", "of-job")["health"]["state"] == "failing"
         check_refusals(cluster)
+        do(cluster, "schedule", "edit", "overdue", "--no-warn", "wide-selector")
         assert "[wide-selector]" in do(cluster, "job", "show", "wide")
         for job in "escaped", "wide":
             do(cluster, "job", "edit", job, "--strict", "--timeout", "1h")

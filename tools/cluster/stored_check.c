@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/json/definition.h"
@@ -210,6 +211,14 @@ static void add_shell_changes(const struct cluster *c, const struct nl_stored *o
     }
 }
 
+// A one-time schedule whose time passes during a pause or hold needs a new time to become due
+// again.
+static bool is_never_due(const Nodelink__V1__ScheduleRecord *record) {
+    uint64_t at_ms = record->schedule->at_ms;
+    return nl_schedule_is_over(record) ||
+           (record->paused && at_ms != 0 && at_ms <= nl_clock_wall_ms());
+}
+
 static void add_entries(const struct cluster *c, enum nl_kind kind, json_t *entries) {
     const struct nl_stored_view view = {.user = c,
                                         .group = find_group,
@@ -223,7 +232,7 @@ static void add_entries(const struct cluster *c, enum nl_kind kind, json_t *entr
         const ProtobufCMessage *definition = records[i];
         if (kind == NL_KIND_SCHEDULE) {
             const Nodelink__V1__ScheduleRecord *record = (const void *)definition;
-            if (nl_schedule_is_over(record)) {
+            if (is_never_due(record)) {
                 continue;
             }
             definition = &record->schedule->base;

@@ -682,6 +682,19 @@ static bool keeps_finished_time(const struct setting *s) {
            at_ms == s->old->schedule->at_ms;
 }
 
+// Returns whether the request keeps the time of a one-time schedule that is overdue, because it is
+// paused, on hold or blocked. A request that also resumes it would start the run, and does not
+// count.
+static bool keeps_overdue_time(const struct setting *s) {
+    const Nodelink__V1__Schedule *asked = s->request->schedule;
+    if (s->old == NULL || asked->at_ms == 0 || asked->at_ms > s->now_ms) {
+        return false;
+    }
+    bool resumes = s->old->paused && !s->old->held && s->request->pause == PAUSE(RESUME);
+    return !resumes && asked->at_ms == s->old->schedule->at_ms &&
+           strcmp(asked->timezone, s->old->schedule->timezone) == 0;
+}
+
 // Steps are planned only when a run starts, so their rules are read from their jobs here.
 static bool validate_step_rules(const struct setting *s) {
     char why[NL_SAVED_JOB_WHY];
@@ -701,12 +714,14 @@ static bool would_be_stored(const struct setting *s) {
 
 static bool prepare_definition(struct setting *s) {
     Record fresh = NODELINK__V1__SCHEDULE_RECORD__INIT;
-    uint64_t next_ms = 0;
+    bool is_overdue = keeps_overdue_time(s);
+    uint64_t next_ms = is_overdue ? s->old->next_ms : 0;
     fresh.schedule = &s->schedule;
     s->ret->is_over = is_past_one_time_schedule(s) || keeps_finished_time(s);
     return complete_schedule(s) && validate_schedule(&s->schedule, s->problem) &&
            may_set_schedule(s) && validate_step_rules(s) && validate_notify_settings(s) &&
-           (s->ret->is_over || list_times(&fresh, s->now_ms, 0, &next_ms, 1, s->problem)) &&
+           (s->ret->is_over || is_overdue ||
+            list_times(&fresh, s->now_ms, 0, &next_ms, 1, s->problem)) &&
            make_command(s, next_ms) && validate_agents(s) && would_be_stored(s);
 }
 

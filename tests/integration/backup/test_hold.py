@@ -1,11 +1,13 @@
 """A restore or recovery starts nothing by itself, and kills nothing that is newer than its data."""
 
 import shutil
+import time
 
 import pytest
 
 from backups import backup, by_recovery, by_restore, saved_before_its_time
-from harness import Cluster, alive, wait_for
+from harness import Cluster, alive, wait_for, with_enough_time
+from http_client import Api
 from node_control import data_dir
 from run_helpers import show, wait_run
 
@@ -86,6 +88,35 @@ def test_old_work_waits_and_newer_work_lives(go_back, nodes, evidence, tmp_path)
         assert (empty.returncode, empty.stdout, empty.stderr) == (0, "", "Nothing is on hold.\n")
 
 
+def edit_keeps_time(cluster, name, state):
+    before = cluster.json("schedule", "show", name)
+    done = cluster.nl("schedule", "edit", name, "--no-warn", "wide-selector")
+    assert done.returncode == 0, done.stderr
+    after = cluster.json("schedule", "show", name)
+    assert "wide-selector" in after["spec"]["no_warn"] and after["health"]["state"] == state
+    assert after["next_ms"] == before["next_ms"]
+
+
+def test_an_edit_does_not_start_an_overdue_schedule(evidence):
+    with Cluster(nodes=1, agents=1) as cluster:
+        added = cluster.nl("schedule", "add", "p", "a1", "--at", "1h", "--", evidence.command("p"))
+        assert added.returncode == 0, added.stderr
+        cluster.json("schedule", "pause", "p")
+        with_enough_time(lambda at: cluster.nl("schedule", "edit", "p", "--at", at),
+                         lambda r: r.returncode == 0)
+        due_ms = cluster.json("schedule", "show", "p")["at_ms"]
+        wait_for("its time passes", lambda: time.time() * 1000 > due_ms)
+        edit_keeps_time(cluster, "p", "paused")
+        api = Api(cluster, "n1")
+        stored = api.get("/v1/schedules/p").json()
+        for change in ({"paused": False, "selection": "*"}, {"at_ms": due_ms - 1}):
+            reply = api.ask("PUT", "/v1/schedules/p", stored | change)
+            assert reply.status == 400 and b"in the past" in reply.body, reply.body
+        assert not cluster.json("run", "list")
+        assert cluster.nl("schedule", "run-now", "p").returncode == 0
+        wait_for("it runs", lambda: evidence.starts() == {"p": 1})
+
+
 def test_a_single_time_that_passed_is_not_fired_again(evidence, tmp_path):
     with Cluster(nodes=1, agents=1) as cluster:
         once = saved_before_its_time(
@@ -94,6 +125,7 @@ def test_a_single_time_that_passed_is_not_fired_again(evidence, tmp_path):
         by_restore(cluster, tmp_path)
         cluster.start("n1")
         cluster.wait_healthy()
+        edit_keeps_time(cluster, once, "held")
         assert cluster.json("hold", "release")["released"] == 1
         health = wait_for("it is reported", lambda: (
             h := cluster.json("schedule", "show", once)["health"])["state"] == "failing" and h)
