@@ -269,6 +269,19 @@ static void propose_or_preview(struct nl_control_op *op) {
     }
 }
 
+bool nl_run_key_has_no_task(struct nl_control_op *op, const char *run_id) {
+    const struct nl_state *state = nl_control_state(op);
+    if (!nl_is_http_key_id(run_id) || nl_state_run(state, run_id) != NULL ||
+        nl_state_task(state, run_id) == NULL) {
+        return true;
+    }
+    nl_control_op_fail(op, NL_RPC_ALREADY_EXISTS,
+                       "this idempotency key has already submitted task %s; nothing was done. "
+                       "Repeat the first request, or use another key",
+                       run_id);
+    return false;
+}
+
 // A rollout and a plain run derive different ids from one key, so the state machine cannot see that
 // one repeats the other. Returns false after ending the operation.
 static bool is_key_unused(struct nl_control_op *op) {
@@ -299,7 +312,7 @@ static bool is_key_unused(struct nl_control_op *op) {
         nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT, "failed: %s", why);
         return false;
     }
-    return true;
+    return nl_run_key_has_no_task(op, request->run_id);
 }
 
 // Authorizes the request and proposes the new run. Takes ownership of the request.
@@ -649,7 +662,8 @@ static bool plan_depends_on_state(const Nodelink__V1__CreateRunRequest *request)
            plan->before != NULL || plan->after != NULL || request->wait_for_lock ||
            plan->verify != NULL || plan->pick != 0 || plan->lock[0] != '\0' ||
            plan->notify != NULL || plan->batch_by[0] != '\0' || plan->retry_of[0] != '\0' ||
-           request->idempotency_key[0] != '\0' || request->if_plan[0] != '\0';
+           request->idempotency_key[0] != '\0' || request->if_plan[0] != '\0' ||
+           nl_is_http_key_id(request->run_id);
 }
 
 void nl_control_create_run(struct nl_control_op *op) {

@@ -34,5 +34,7 @@ bool nl_run_is_as_previewed(struct nl_control_op *op, const char *run_id,
 // NULL.
 const struct nl_run *nl_run_find_permitted(const struct nl_control_op *op, const char *id,
                                            const char *verb);
+// Returns false after ending the operation, if the id is for an HTTP key that a task has used.
+bool nl_run_key_has_no_task(struct nl_control_op *op, const char *run_id);
 
 #endif

@@ -22,6 +22,7 @@
 #include "server/control/mistakes.h"
 #include "server/control/stamp.h"
 #include "server/control/submit.h"
+#include "server/jobs/run_keys.h"
 #include "server/jobs/saved_job.h"
 #include "server/uploads/uploads.h"
 
@@ -378,6 +379,22 @@ static bool passes_pause(struct nl_control_op *op) {
     return agent == NULL;
 }
 
+// Returns false after ending the operation.
+static bool is_key_unused(struct nl_control_op *op) {
+    const char *id = ((const Nodelink__V1__SubmitTaskRequest *)(const void *)op->request)->task_id;
+    if (op->control->server->cluster == NULL || !nl_is_http_key_id(id) ||
+        nl_state_task(nl_control_state(op), id) != NULL ||
+        nl_state_run(nl_control_state(op), id) == NULL) {
+        return true;
+    }
+    nl_figures_reject(&op->control->server->figures, NL_REJECT_CONFLICT);
+    nl_control_op_fail(op, NL_RPC_ALREADY_EXISTS,
+                       "this idempotency key has already started run %s; nothing was done. Repeat "
+                       "the first request, or use another key",
+                       id);
+    return false;
+}
+
 bool nl_submit_takes_secrets(struct nl_control_op *op, const Nodelink__V1__TaskSpec *spec) {
     if (spec->secrets == nullptr) {
         return true;
@@ -559,8 +576,8 @@ void nl_submit_propose(struct nl_control_op *op, const struct nl_who *who) {
     Nodelink__V1__Command command = nl_control_command(&m.base);
     op->write_lost = on_lost;
     nl_control_op_name(op, "task %s on agent %s", request->task_id, request->spec->agent_id);
-    if (is_allowed(op, who, &spec) && nl_control_has_no_mistake(op) && passes_pause(op) &&
-        has_room(op) && nl_submit_takes_secrets(op, request->spec)) {
+    if (is_allowed(op, who, &spec) && is_key_unused(op) && nl_control_has_no_mistake(op) &&
+        passes_pause(op) && has_room(op) && nl_submit_takes_secrets(op, request->spec)) {
         nl_control_write_stamped(op, &command);
     }
 }
@@ -646,8 +663,8 @@ void nl_control_submit(struct nl_control_op *op) {
     const Nodelink__V1__SubmitTaskRequest *request = (const void *)op->request;
     if (request->spec != NULL && request->spec->job[0] != '\0') {
         nl_job_call(op, &serve);
-    } else if (find_blocking_pause(op) != NULL) {
-        // A follower may not have applied the end of the pause yet.
+    } else if (find_blocking_pause(op) != NULL || nl_is_http_key_id(request->task_id)) {
+        // A follower may not have applied the end of the pause, or the key's run, yet.
         nl_control_read(op, NULL, submit_after_read);
     } else {
         submit(op);

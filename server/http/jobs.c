@@ -14,18 +14,29 @@
 
 typedef Nodelink__V1__JobSet Job;
 
+static const char *get_id(const struct nl_http_request *request, const json_t *body) {
+    const char *id = nl_http_request_query(request, "id");
+    return id != nullptr ? id : nl_message_text(json_string_value(json_object_get(body, "id")));
+}
+
 // Whether the request is for a single task. A repeated request gets the kind of work that it has
 // started, even if the job has gained or lost its rules since.
 static bool is_for_task(const struct nl_http_request *request, const struct nl_state *state,
                         const Job *job, const json_t *body) {
-    const char *id = nl_http_request_query(request, "id");
-    id = id != nullptr ? id : nl_message_text(json_string_value(json_object_get(body, "id")));
+    const char *id = get_id(request, body);
     if (json_object_get(body, "agent") == nullptr || nl_state_run(state, id) != nullptr ||
         nl_http_request_query(request, "dry-run") != nullptr ||
         nl_http_request_query(request, "if-plan") != nullptr) {
         return false;
     }
     return job == nullptr || job->rollout == nullptr || nl_state_task(state, id) != nullptr;
+}
+
+// A run may have the id of a task, but on this route that would run the job a second time.
+static bool has_task_of_job(const struct nl_state *state, const Job *job, const char *id) {
+    const struct nl_task *task = nl_state_task(state, id);
+    return task != nullptr && strcmp(task->spec->job, job->name) == 0 &&
+           nl_state_run(state, id) == nullptr;
 }
 
 // Gives the body the form of POST /v1/runs.
@@ -54,10 +65,18 @@ static void start_run(struct nl_http_request *request, struct nl_server *server,
                       json_t *body) {
     struct nl_who who;
     nl_auth_who(server, nl_http_token(request), &who);
+    const struct nl_state *state = nl_cluster_state(server->cluster);
+    bool is_hidden = nl_job_is_hidden(state, &who, job, nullptr, nullptr);
+    if (!is_hidden && has_task_of_job(state, job, get_id(request, body))) {
+        nl_http_fail(request, 409, "ALREADY_EXISTS",
+                     "repeat the first request, or use another id or key",
+                     "this id or idempotency key has already submitted task %s; nothing was done",
+                     get_id(request, body));
+        return;
+    }
     int rv = move_task_fields(body);
     // CreateRun refuses a hidden job. Its selector must not appear in any other error.
-    if (rv == NL_OK && !names_hosts(body) &&
-        !nl_job_is_hidden(nl_cluster_state(server->cluster), &who, job, nullptr, nullptr)) {
+    if (rv == NL_OK && !names_hosts(body) && !is_hidden) {
         if (job->selection[0] == '\0' && !nl_job_has_steps(job)) {
             nl_http_refuse(request, "job %s has no default agents; name them in selection",
                            job->name);

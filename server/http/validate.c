@@ -4,13 +4,13 @@
 #include <string.h>
 
 #include "cluster/cluster.h"
-#include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/json/jwt_parts.h"
 #include "common/mistakes/mistakes.h"
 #include "common/proto/messages.h"
 #include "server/auth/auth.h"
 #include "server/http/call.h"
+#include "server/jobs/run_keys.h"
 
 // ---- a token in the URL ------------------------------------------------------
 
@@ -86,23 +86,23 @@ static bool check_body(struct nl_http_request *request) {
 
 // ---- Idempotency-Key ---------------------------------------------------------
 
-// The id is a digest, because a key may contain any characters, and because users choose their keys
-// independently of each other.
 static bool add_id_for_key(struct nl_http_request *request, const struct nl_server *server,
                            const char *key) {
-    enum { PREFIX_LEN = 5, DIGEST_BYTES = 16 };
-    char id[PREFIX_LEN + (2 * DIGEST_BYTES) + 1] = "http-";
-    uint8_t digest[NL_SHA256_LEN];
+    char id[NL_HTTP_KEY_ID_SIZE];
     struct nl_who who;
     nl_auth_who(server, nl_http_token(request), &who);
-    nl_hmac_sha256(who.user, strlen(who.user) + 1, key, strlen(key), digest);
-    nl_hex_encode(digest, DIGEST_BYTES, id + PREFIX_LEN);
+    nl_http_key_id(who.user, key, id);
     return nl_http_taken(request, nl_http_request_add_query(request, "id", id),
                          "the request has too many query parameters");
 }
 
 static const char *find_key_problem(const struct nl_http_request *request, const char *key) {
     unsigned flags = nl_http_request_flags(request);
+    // `key` joins the values of all such headers, so it continues after the first if there are
+    // more.
+    if (strncmp(nl_http_request_header(request, "Idempotency-Key"), key, strlen(key)) != 0) {
+        return "the request has this header more than once; send only one key";
+    }
     if (key[0] == '\0' || strcmp(key, "\"\"") == 0) {
         return "the header is empty; set it to a value that identifies this request";
     }
@@ -135,6 +135,26 @@ static bool check_key(struct nl_http_request *request, const struct nl_server *s
     bool ok = problem == nullptr && (!creates || add_id_for_key(request, server, key));
     free(key);
     return ok;
+}
+
+// ---- conditional requests ----------------------------------------------------
+
+// No route has an ETag. A read may ignore a condition, but a change must not.
+static bool check_conditions(struct nl_http_request *request) {
+    static const char *const HEADERS[] = {"If-Match", "If-None-Match", "If-Unmodified-Since"};
+    const char *method = nl_http_request_method(request);
+    bool reads = strcmp(method, "GET") == 0 || strcmp(method, "HEAD") == 0;
+    for (size_t i = 0; !reads && i < sizeof HEADERS / sizeof *HEADERS; i++) {
+        if (nl_http_request_header(request, HEADERS[i]) != nullptr) {
+            nl_http_refuse(request,
+                           "%s: this header is not supported, so nothing was done; remove it. To "
+                           "PUT a definition conditionally, use the parameter "
+                           "if-revision=REVISION, or if-revision=none for a new object",
+                           HEADERS[i]);
+            return false;
+        }
+    }
+    return true;
 }
 
 // ---- no-warn -----------------------------------------------------------------
@@ -196,5 +216,5 @@ int nl_http_add_no_warn(const struct nl_http_request *request, ProtobufCMessage 
 
 bool nl_http_validate(struct nl_http_request *request, void *user) {
     return check_query_token(request, user) && check_body(request) && check_key(request, user) &&
-           check_no_warn(request);
+           check_conditions(request) && check_no_warn(request);
 }

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/proto/runs.h"
 
@@ -78,4 +79,22 @@ int nl_run_id_for_key(const struct nl_state *state, const struct nl_who *who, co
 void nl_run_own_id(const struct nl_state *state, const struct nl_who *who, const char *id,
                    char out[NL_STATE_ID_MAX + 1]) {
     format_id(id, find_number(&(struct search){.state = state, .who = who}, id), out);
+}
+
+static const char HTTP_PREFIX[] = "http-";
+
+// The id is a digest, because a key may contain any characters, and because users choose their keys
+// independently of each other.
+void nl_http_key_id(const char *user, const char *key, char out[NL_HTTP_KEY_ID_SIZE]) {
+    uint8_t digest[NL_SHA256_LEN];
+    nl_hmac_sha256(user, strlen(user) + 1, key, strlen(key), digest);
+    memcpy(out, HTTP_PREFIX, sizeof HTTP_PREFIX);
+    nl_hex_encode(digest, (NL_HTTP_KEY_ID_SIZE - sizeof HTTP_PREFIX) / 2,
+                  out + strlen(HTTP_PREFIX));
+}
+
+bool nl_is_http_key_id(const char *id) {
+    size_t prefix = strlen(HTTP_PREFIX);
+    return strncmp(id, HTTP_PREFIX, prefix) == 0 && strlen(id) == NL_HTTP_KEY_ID_SIZE - 1 &&
+           id[prefix + strspn(id + prefix, "0123456789abcdef")] == '\0';
 }

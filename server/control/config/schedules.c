@@ -175,12 +175,29 @@ static void reply_changed(struct nl_control_op *op, Nodelink__V1__ReplyHeader *h
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
+// The state machine takes any run with the requested id for a repeat of the request.
+static bool is_id_of_another_run(const struct nl_control_op *op) {
+    const Nodelink__V1__ChangeScheduleRequest *request = (const void *)op->request;
+    const struct nl_run *run = nl_state_run(nl_control_state(op), request->run_id);
+    return run != NULL && strcmp(run->plan->schedule, request->name) != 0;
+}
+
+static void fail_id_in_use(const struct nl_control_op *op) {
+    const Nodelink__V1__ChangeScheduleRequest *request = (const void *)op->request;
+    nl_control_fail(op->call, NL_RPC_ALREADY_EXISTS,
+                    "schedule %s: this id or idempotency key belongs to run %s, which the schedule "
+                    "did not start; nothing was done. Use another id or key",
+                    request->name, request->run_id);
+}
+
 static void on_change_written(struct nl_control_op *op, struct nl_outcome outcome,
                               Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ChangeScheduleRequest *request = (const void *)op->request;
     const Record *record = nl_state_schedule(nl_control_state(op), request->name);
     if (outcome.code == NL_OUTCOME_NO_TASK) {
         nl_control_fail(op->call, NL_RPC_NOT_FOUND, "no schedule is called %s", request->name);
+    } else if (outcome.code == NL_OUTCOME_EXISTED && is_id_of_another_run(op)) {
+        fail_id_in_use(op);
     } else if (request->run_id[0] != '\0' && outcome.code == NL_OUTCOME_OK && outcome.value == 0) {
         nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
                         "failed: schedule %s: no run was started: %s", request->name,
@@ -254,6 +271,9 @@ static void propose_run(struct nl_control_op *op, const Record *record) {
     const Nodelink__V1__ChangeScheduleRequest *request = (const void *)op->request;
     Nodelink__V1__ScheduleFire m = NODELINK__V1__SCHEDULE_FIRE__INIT;
     char error[512] = "";
+    if (!nl_run_key_has_no_task(op, request->run_id)) {
+        return;
+    }
     int rv = nl_runs_command(op->control->server, record, request->run_id, &m, error, sizeof error);
     if (rv != NL_OK) {
         nl_control_op_fail(op, NL_RPC_FAILED_PRECONDITION, "failed: schedule %s: %s", record->name,
@@ -279,6 +299,10 @@ static void change_schedule(struct nl_control_op *op, Nodelink__V1__ReplyHeader 
     }
     if (request->preview) {
         reply_preview(op, record, header);
+        return;
+    }
+    if (is_id_of_another_run(op)) {
+        fail_id_in_use(op);
         return;
     }
     struct nl_control_op *write = nl_control_op_again(op);

@@ -169,6 +169,51 @@ def test_a_key_is_never_ignored(api):
     assert api.ask("POST", "/v1/tasks", dict(TASK, cmd="false"), key).status == 409
 
 
+def test_a_key_belongs_to_one_request(api, tmp_path):
+    assert api.ask("PUT", "/v1/schedules/other", SCHEDULE).status == 200
+    requests = [
+        ("POST", "/v1/tasks", dict(TASK, cmd="echo task")),
+        ("POST", "/v1/tasks/x/rerun", None),
+        ("PUT", f"/v1/agents/a1/files?path={tmp_path}/file", "text"),
+        ("POST", "/v1/jobs/x/run", {"agent": "a1"}),
+        ("POST", "/v1/jobs/x/run", None),
+        ("POST", "/v1/runs", RUN),
+        ("POST", "/v1/schedules/x/run-now", None),
+        ("POST", "/v1/schedules/other/run-now", None),
+    ]
+    for number, first in enumerate(requests):
+        key = {"Idempotency-Key": f"first-{number}"}
+        assert api.ask(*first, key).status == 201, first
+        before = task_ids(api)
+        for second in requests:
+            reply = api.ask(*second, key)
+            assert reply.status == (200 if second == first else 409), (first, second, reply.body)
+        assert task_ids(api) == before, first
+
+
+def test_an_id_does_not_replay_or_repeat_other_work(api):
+    reply = api.ask("POST", "/v1/schedules/x/run-now?id=x")
+    assert reply.status == 409 and b"did not start" in reply.body, reply.body
+    assert api.ask("POST", "/v1/jobs/x/run", {"id": "once", "agent": "a1"}).status == 201
+    assert api.ask("POST", "/v1/jobs/x/run", {"id": "once"}).status == 409
+
+
+def test_two_keys_are_refused(api):
+    # Header names ignore case, so the client sends both.
+    for first in ("one", "one      ", "two"):
+        keys = {"Idempotency-Key": first, "idempotency-key": "two"}
+        assert "more than once" in refusal(api, "POST", "/v1/tasks", TASK, keys)
+    assert api.ask("POST", "/v1/tasks", TASK, {"Idempotency-Key": "one,two "}).status == 201
+
+
+def test_a_condition_on_a_change_is_refused(api):
+    before = api.get("/v1/jobs/x").json()["revision"]
+    for name in ("If-Match", "If-None-Match", "If-Unmodified-Since"):
+        for method, body in (("PUT", {"cmd": "false"}), ("DELETE", None)):
+            assert "if-revision" in refusal(api, method, "/v1/jobs/x", body, {name: "*"})
+        assert api.get("/v1/jobs/x", headers={name: "*"}).json()["revision"] == before
+
+
 def test_users_have_separate_keys(api):
     key = {"Idempotency-Key": "shared"}
     assert api.ask("PUT", "/v1/users/ann", {"roles": ["admin"]}).status == 200
