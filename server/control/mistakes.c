@@ -1,8 +1,7 @@
 #include "server/control/mistakes.h"
 
-#include <string.h>
-
 #include "common/proto/messages.h"
+#include "common/proto/runs.h"
 #include "common/proto/streams.h"
 #include "server/auth/auth.h"
 #include "server/control/lock_wait.h"
@@ -91,17 +90,38 @@ bool nl_control_needs_confirmation(const struct nl_control_op *op, struct nl_mis
     return found->count > 0;
 }
 
-void nl_control_forget_replay(Nodelink__V1__TaskSpec *copy) {
-    const char *rule = nl_mistake_rule_name(NL_RULE_OUTDATED_KEY);
-    size_t kept = 0;
-    for (size_t i = 0; i < copy->n_no_warn; i++) {  // swaps, so that the request still owns all
-        char *name = copy->no_warn[i];
-        if (strcmp(name, rule) != 0) {
-            copy->no_warn[i] = copy->no_warn[kept];
-            copy->no_warn[kept++] = name;
-        }
+static const Nodelink__V1__TaskSpec *spec_of_task(const struct nl_state *state, const char *id) {
+    const struct nl_task *task = nl_state_task(state, id);
+    return task != nullptr && !nl_task_spec_trimmed(task) ? task->spec : nullptr;
+}
+
+// Returns the spec of the work that the request repeats, or NULL.
+static const Nodelink__V1__TaskSpec *find_repeated(const struct nl_state *state,
+                                                   const ProtobufCMessage *request) {
+    if (is_submit(request)) {
+        return spec_of_task(state, ((const Submit *)(const void *)request)->task_id);
     }
-    copy->n_no_warn = kept;
+    const Create *create = (const void *)request;
+    const Nodelink__V1__RunPlan *plan = create->plan;
+    const struct nl_run *run = nl_state_run(state, create->run_id);
+    const Nodelink__V1__TaskSpec *spec = run != nullptr ? run->plan->spec : nullptr;
+    for (size_t i = 0; spec == nullptr && plan->task_key[0] != '\0' && i < plan->n_agents; i++) {
+        char id[NL_KEYED_TASK_ID_SIZE];
+        nl_keyed_task_id(plan->task_key, plan->agents[i], id);
+        spec = spec_of_task(state, id);
+    }
+    return spec;
+}
+
+void nl_control_keep_no_warn(const struct nl_control_op *op, Nodelink__V1__TaskSpec *copy) {
+    if (op->control->server->cluster == nullptr) {
+        return;
+    }
+    const Nodelink__V1__TaskSpec *first = find_repeated(nl_control_state(op), op->request);
+    if (first != nullptr) {
+        copy->no_warn = first->no_warn;
+        copy->n_no_warn = first->n_no_warn;
+    }
 }
 
 uint64_t nl_control_silenced_rules(const ProtobufCMessage *request) {

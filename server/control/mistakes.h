@@ -12,9 +12,9 @@ bool nl_control_needs_confirmation(const struct nl_control_op *op, struct nl_mis
 // Refuses such a request if it has a harmful mistake, or any in strict mode. Returns false after
 // ending the operation.
 bool nl_control_has_no_mistake(struct nl_control_op *op);
-// Removes outdated-key from `no_warn` in a shallow copy of the request's spec. Otherwise the repeat
-// of a request would differ from the original, and be refused as a conflict.
-void nl_control_forget_replay(Nodelink__V1__TaskSpec *copy);
+// If the request repeats earlier work, gives a shallow copy of its spec the earlier `no_warn`. A
+// repeat that accepts other mistakes would otherwise be refused as a different request.
+void nl_control_keep_no_warn(const struct nl_control_op *op, Nodelink__V1__TaskSpec *copy);
 
 // Returns a bit for each rule in the request's `no_warn` field, if it has one.
 uint64_t nl_control_silenced_rules(const ProtobufCMessage *request);

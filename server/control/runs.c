@@ -195,12 +195,7 @@ static void propose_run(struct nl_control_op *op) {
     struct nl_plan_copy signed_plan;
     nl_run_sign(op, request->plan, nl_control_trace(op, request->run_id, request->plan->spec),
                 &signed_plan);
-    nl_control_forget_replay(&signed_plan.spec);
-    const struct nl_run *existing = nl_state_run(nl_control_state(op), request->run_id);
-    if (existing != NULL) {  // a repeat is the same run, whichever mistakes it accepts
-        signed_plan.spec.no_warn = existing->plan->spec->no_warn;
-        signed_plan.spec.n_no_warn = existing->plan->spec->n_no_warn;
-    }
+    nl_control_keep_no_warn(op, &signed_plan.spec);
     m.run_id = request->run_id;
     m.plan = &signed_plan.plan;
     Nodelink__V1__Command command = nl_control_command(&m.base);

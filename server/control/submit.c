@@ -566,7 +566,6 @@ void nl_submit_propose(struct nl_control_op *op, const struct nl_who *who) {
     Nodelink__V1__TaskSubmit m = NODELINK__V1__TASK_SUBMIT__INIT;
     const char *id = nl_control_request_id(op->call);
     Nodelink__V1__TaskSpec spec = *request->spec;  // what it points to stays the request's
-    nl_control_forget_replay(&spec);
     m.task_id = request->task_id;
     m.spec = &spec;
     m.request_id = nl_message_text(id);
@@ -578,6 +577,7 @@ void nl_submit_propose(struct nl_control_op *op, const struct nl_who *who) {
     nl_control_op_name(op, "task %s on agent %s", request->task_id, request->spec->agent_id);
     if (is_allowed(op, who, &spec) && is_key_unused(op) && nl_control_has_no_mistake(op) &&
         passes_pause(op) && has_room(op) && nl_submit_takes_secrets(op, request->spec)) {
+        nl_control_keep_no_warn(op, &spec);
         nl_control_write_stamped(op, &command);
     }
 }

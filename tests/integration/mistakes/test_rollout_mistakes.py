@@ -50,6 +50,7 @@ def deployer(f, kind):
 def test_a_rollback_with_an_earlier_key_is_refused(f, kind):
     deploy = deployer(f, kind)
     deploy("1", "k1")
+    deploy("1", "k1", "--no-warn", "no-shell")  # still the same request
     deploy("1", "same-version")
     deploy("2", "other-host", hosts="a3")
     assert RULE not in deploy("1", "k1", "--strict")
