@@ -67,6 +67,10 @@ static unsigned find_rule(const char *name) {
     return rule;
 }
 
+bool nl_mistake_rule_is_stored(const char *name) {
+    return (NL_RULE_BIT(find_rule(name)) & NL_RULES_NOT_STORED) == 0;
+}
+
 void nl_mistakes_silence(struct nl_mistakes *found, char *const *names, size_t n_names) {
     for (size_t i = 0; i < n_names; i++) {
         found->silenced |= NL_RULE_BIT(find_rule(names[i]));

@@ -95,6 +95,8 @@ struct nl_mistakes {
 };
 
 const char *nl_mistake_rule_name(enum nl_mistake_rule rule);
+// Returns whether a saved definition keeps this rule off; see NL_RULES_NOT_STORED.
+bool nl_mistake_rule_is_stored(const char *name);
 // Turns the named rules off, and ignores other names.
 void nl_mistakes_silence(struct nl_mistakes *found, char *const *names, size_t n_names);
 // Returns whether every name is a rule, or was one. If not, explains that in `problem`.

@@ -11,11 +11,6 @@
 
 typedef struct nl_stored_view View;
 
-// The work does no damage despite these, and stopping it could.
-static constexpr uint64_t HARMLESS =
-    NL_RULE_BIT(NL_RULE_IGNORED_TIMEZONE) | NL_RULE_BIT(NL_RULE_NO_EFFECT) |
-    NL_RULE_BIT(NL_RULE_SOFT_REBOOT) | NL_RULE_BIT(NL_RULE_FORCED_REBOOT);
-
 static constexpr size_t UNKNOWN_NAMES_MAX = 16;  // each costs a pass over the hosts
 
 // ---- misspelled exclusions -----------------------------------------------------
@@ -210,7 +205,7 @@ static bool check_object(const View *view, const ProtobufCMessage *definition, u
     const char *term;
     size_t kept = 0;
     *ret = nl_stored_describe(definition);
-    found->silenced = silenced | HARMLESS;
+    found->silenced = silenced | NL_STORED_HARMLESS;
     nl_mistakes_of_definition(definition, nullptr, found);
     check_parameters(view, ret);
     for (size_t i = 0; i < found->count; i++) {

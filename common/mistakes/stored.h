@@ -9,6 +9,11 @@
 #include "common/mistakes/mistakes.h"
 #include "common/selector/selector.h"
 
+// The work does no damage despite these rules, and stopping it could.
+static constexpr uint64_t NL_STORED_HARMLESS =
+    NL_RULE_BIT(NL_RULE_IGNORED_TIMEZONE) | NL_RULE_BIT(NL_RULE_NO_EFFECT) |
+    NL_RULE_BIT(NL_RULE_SOFT_REBOOT) | NL_RULE_BIT(NL_RULE_FORCED_REBOOT);
+
 // What the check reads from the cluster. The lookups return NULL for an unknown name.
 struct nl_stored_view {
     const void *user;

@@ -8,6 +8,7 @@
 #include "common/json/jwt_parts.h"
 #include "common/mistakes/mistakes.h"
 #include "common/proto/messages.h"
+#include "common/proto/plan.h"
 #include "server/auth/auth.h"
 #include "server/http/call.h"
 #include "server/jobs/run_keys.h"
@@ -202,14 +203,34 @@ static int add_rule(ProtobufCMessage *owner, const char *rule) {
     return grown[(*n)++] != nullptr ? NL_OK : NL_ENOMEM;
 }
 
+// Returns the part of a saved group, job or schedule that has its no_warn list, or NULL.
+static ProtobufCMessage *find_stored_owner(ProtobufCMessage *message) {
+    void *request = message;
+    if (message->descriptor == &nodelink__v1__set_group_request__descriptor) {
+        return (void *)((Nodelink__V1__SetGroupRequest *)request)->group;
+    }
+    if (message->descriptor == &nodelink__v1__set_schedule_request__descriptor) {
+        return find_no_warn_owner((void *)((Nodelink__V1__SetScheduleRequest *)request)->schedule);
+    }
+    if (message->descriptor != &nodelink__v1__set_job_request__descriptor) {
+        return nullptr;
+    }
+    Nodelink__V1__JobSet *job = ((Nodelink__V1__SetJobRequest *)request)->job;
+    return job != nullptr && !nl_job_has_steps(job) ? (void *)job->spec : nullptr;
+}
+
 int nl_http_add_no_warn(const struct nl_http_request *request, ProtobufCMessage *message) {
     bool applies = (nl_http_request_flags(request) & NL_HTTP_NO_WARN) != 0;
     ProtobufCMessage *owner = applies ? find_no_warn_owner(message) : nullptr;
+    ProtobufCMessage *stored = applies ? find_stored_owner(message) : nullptr;
     const char *rule;
     int rv = NL_OK;
     for (size_t at = 0; owner != nullptr && rv == NL_OK &&
                         (rule = nl_http_query_next(request, "no-warn", &at)) != nullptr;) {
         rv = add_rule(owner, rule);
+        if (rv == NL_OK && stored != nullptr && nl_mistake_rule_is_stored(rule)) {
+            rv = add_rule(stored, rule);
+        }
     }
     return rv;
 }

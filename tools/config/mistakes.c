@@ -9,6 +9,7 @@
 
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/mistakes/stored.h"
 #include "common/shell/program.h"
 #include "tools/core/warnings.h"
 
@@ -128,6 +129,27 @@ static void mark_stored(const struct nl_declared *object, const struct nl_curren
     json_decref(stored);
 }
 
+// Only the files define an object, so --no-warn cannot give it the exception that it needs to
+// start.
+static int check_unsaved_exception(const struct nl_cli *cli, const struct nl_declared *object,
+                                   const struct nl_current *current) {
+    struct nl_mistakes found = {.silenced = NL_STORED_HARMLESS};
+    nl_mistakes_of_definition(&object->change->base, nullptr, &found);
+    if (found.count > 0) {
+        mark_stored(object, current, &found);
+    }
+    const struct nl_mistake *mistake = nl_mistakes_refused(&found, false);
+    if (mistake == nullptr) {
+        return NL_EXIT_OK;
+    }
+    return nl_cli_usage(
+        cli,
+        "%s:%zu: %s %s could not start work, because apply does not save --no-warn; "
+        "add %s to its list no_warn",
+        object->file, nl_declared_line(object, mistake->field), NL_KIND_INFO[object->kind].name,
+        object->name, nl_mistake_rule_name(mistake->rule));
+}
+
 static int check_object(const struct nl_cli *cli, const struct nl_plan *plan,
                         const struct nl_declared *object, const struct nl_current *current) {
     struct nl_mistakes found = nl_warnings_begin(cli);
@@ -147,7 +169,7 @@ static int check_object(const struct nl_cli *cli, const struct nl_plan *plan,
         nl_mistake_format(&found.items[i], line);
         json_array_append_new(plan->warnings, describe(object, &found.items[i], line));
     }
-    return NL_EXIT_OK;
+    return cli->no_warn.count > 0 ? check_unsaved_exception(cli, object, current) : NL_EXIT_OK;
 }
 
 int nl_plan_check_mistakes(struct nl_cli *cli, const struct nl_plan *plan,

@@ -26,13 +26,10 @@ int nl_warnings_setup(struct nl_cli *cli) {
     if (!nl_mistakes_names_ok((char *const *)cli->no_warn.items, cli->no_warn.count, problem)) {
         return nl_cli_usage(cli, "--no-warn: %s", problem);
     }
+    cli->no_warn_once = nl_warnings_begin(cli).silenced & NL_RULES_NOT_STORED;
     size_t kept = 0;
     for (size_t i = 0; i < cli->no_warn.count; i++) {
-        struct nl_mistakes one = {0};
-        nl_mistakes_silence(&one, (char *const *)&cli->no_warn.items[i], 1);
-        if ((one.silenced & NL_RULES_NOT_STORED) != 0) {
-            cli->no_warn_once |= one.silenced;
-        } else {
+        if (nl_mistake_rule_is_stored(cli->no_warn.items[i])) {
             cli->no_warn.items[kept++] = cli->no_warn.items[i];
         }
     }

@@ -380,6 +380,10 @@ static int try_change(struct nl_trial *t, const Change *c) {
         return 1;
     }
     if (ok && prepared.command != NULL && !t->is_edit) {
+        // This rule is about the effect of all changes together, so any of them can accept it.
+        struct nl_mistakes own = {};
+        nl_silence_rules_of_change(c, &own);
+        t->found.silenced |= own.silenced & NL_RULE_BIT(NL_RULE_BROKEN_DEPENDENT);
         ok = nl_check_for_mistakes(
             t->state, prepared.command, t->op->control->server->settings->strict,
             &(struct nl_mistakes){.silenced = t->found.silenced}, &prepared.problem);
