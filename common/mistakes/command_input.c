@@ -209,6 +209,9 @@ static bool loads_input(const Program *program) {
     if (nl_shell_name_in(name, "tee sponge")) {
         return count_operands(program) > (has_word(program, "/dev/null") ? 1U : 0U);
     }
+    if (strcmp(name, "sort") == 0) {
+        return has_word(program, "-o --output") && count_operands(program) == 1;
+    }
     if (strcmp(name, "crontab") == 0) {
         size_t users = has_word(program, "-u");
         return count_operands(program) == users && !nl_shell_has_option(program, "lerVh");

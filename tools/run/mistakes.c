@@ -152,8 +152,7 @@ static bool may_be_dialog(const Spec *spec) {
 // Input for several hosts is checked again after its upload.
 static void check_empty_input(const struct nl_run_plan *plan, struct nl_mistakes *found) {
     const struct nl_run_options *o = plan->options;
-    if (!o->interactive || o->tty || o->detach ||
-        (found->silenced & NL_RULE_BIT(NL_RULE_EMPTY_INPUT)) != 0 ||
+    if (!o->interactive || o->detach || (found->silenced & NL_RULE_BIT(NL_RULE_EMPTY_INPUT)) != 0 ||
         nl_command_input_use(&plan->spec) != NL_INPUT_REQUIRED) {
         return;
     }

@@ -343,8 +343,11 @@ static int unset_flag(const struct nl_cli *cli, const struct nl_operands *operan
 
 int nl_run_unset_flags(const struct nl_cli *cli, const struct nl_operands *operands,
                        struct nl_run_options *options) {
-    if (options->unset.count > 0 && options->retry_failed == NULL) {
-        return nl_cli_usage(cli, "--unset needs --retry-failed");
+    static const char *const OF_RETRY[] = {"unset", "retry-unknown", "overwrite-newer", nullptr};
+    for (const char *const *flag = OF_RETRY; *flag != nullptr; flag++) {
+        if (options->retry_failed == nullptr && nl_args_was_typed(operands, *flag)) {
+            return nl_cli_usage(cli, "--%s needs --retry-failed", *flag);
+        }
     }
     int rc = NL_EXIT_OK;
     for (size_t i = 0; rc == NL_EXIT_OK && i < options->unset.count; i++) {

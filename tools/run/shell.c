@@ -12,6 +12,9 @@ enum { PATIENCE_MS = 60000 };
 
 int nl_run_set_terminal(const struct nl_cli *cli, struct nl_run_plan *plan) {
     const struct nl_run_options *o = plan->options;
+    if (o->interactive && o->no_input) {
+        return nl_cli_usage(cli, "-i sends input and -n sends none; remove one of the two");
+    }
     plan->spec.input = o->interactive && !o->tty;
     plan->spec.unattended_ms = o->interactive || o->tty ? o->keep_ms : 0;
     if (!o->tty) {

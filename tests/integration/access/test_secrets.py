@@ -81,7 +81,7 @@ def held(cluster, agent, value, tmp_path, *options):
 def test_the_command_reads_what_was_given(shared, tmp_path):
     """The command reads each secret byte-exact, from files that only its user can access."""
     given = {"empty": b"", "zeros": b"a\0\0b\n", "large": os.urandom(64 * 1024 - 5)}
-    options = []
+    options = ["--no-warn", "empty-secret"]
     for name, data in given.items():
         (tmp_path / name).write_bytes(data)
         options += ["--secret", f"{name}={tmp_path / name}"]

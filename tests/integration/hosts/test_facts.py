@@ -48,7 +48,7 @@ def extra(cluster):
 
 
 def selected(cluster, selector):
-    done = cluster.nl("run", selector, "--dry-run")
+    done = cluster.nl("run", selector, "--dry-run", "--no-warn", "wide-selector")
     return done.stdout.split(), done.stderr
 
 

@@ -44,6 +44,19 @@ def test_a_slow_producer_that_fails_empties_no_file(
     assert (tmp_path / "backup").read_text() == "good"
 
 
+@pytest.mark.parametrize("line, message", [
+    (": | nodelink run -it a1 -- \"cat >$PWD/f\"", "[empty-input]"),
+    ("nodelink run -i -n a1 -- true", "remove one of the two"),
+    ("nodelink run a1 --retry-unknown -- true", "needs --retry-failed"),
+    ("echo 'groups: [{name: g, selection: \"a1,role=db\"}]' | "
+     "nodelink apply -f - --no-warn wide-selector", "add wide-selector to its list no_warn"),
+])
+def test_no_flag_is_ignored(
+        cluster: Cluster, tmp_path: pathlib.Path, line: str, message: str) -> None:
+    done = shell(cluster, line, tmp_path)
+    assert done.returncode == 2 and message in done.stderr, done
+
+
 def test_a_producer_may_wait_for_a_prompt(cluster: Cluster, tmp_path: pathlib.Path) -> None:
     command = [BIN / "nodelink", "run", "-i", "a1", "--", f"echo ready; cat >{tmp_path}/answer"]
     with subprocess.Popen(command, env=cluster.env, text=True, stdin=subprocess.PIPE,

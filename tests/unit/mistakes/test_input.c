@@ -27,6 +27,7 @@ static void required(void **state) {
         "cat >/d/$NODELINK_AGENT_ID.conf",
         "cat - >>f",
         "sort -u >f",
+        "sort -o f",
         "sed s/a/b/ >f",
         "cat | foo",
         "cd x && cat >y",
