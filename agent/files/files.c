@@ -485,6 +485,10 @@ int nl_files_send(int argc, char **argv) {
     // Nobody has chosen the order of the matches of a single pattern.
     nl_tree_find_clashes(paths, expanded.n, &flags.excludes, argc - operand > 1, &clashes);
     nl_tree_items_close(&clashes.overridden);
+    struct nl_tree_miss miss;
+    if (flags.survey && nl_tree_find_miss(paths, expanded.n, &flags.excludes, &miss)) {
+        fprintf(stderr, NL_TREE_MISS_PREFIX "%s\n%s\n", miss.text, miss.fix);
+    }
     if (flags.survey && !clashes.refused && clashes.text[0] != '\0') {
         fprintf(stderr, NL_TREE_OVERRIDE_PREFIX "%s", clashes.text);
     }

@@ -3,10 +3,14 @@
 #include "common/tree/exclude.h"
 
 #include <ctype.h>
+#include <limits.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/text.h"
+#include "common/tree/entry.h"
 #include "common/tree/path.h"
 
 enum { BYTES = 256, ASCII = 128, WORD_BITS = 64, WORDS = NL_TREE_PATTERN_MAX / WORD_BITS + 1 };
@@ -16,8 +20,9 @@ struct positions {
 };
 
 struct nl_tree_pattern {
-    struct positions takes[BYTES];  // the steps that match each byte
-    struct positions stars;         // the steps that repeat; no two are adjacent
+    char text[NL_TREE_PATTERN_MAX + 1];  // as typed
+    struct positions takes[BYTES];       // the steps that match each byte
+    struct positions stars;              // the steps that repeat; no two are adjacent
     size_t n_steps;
     bool anchored, only_directories;
     bool leading_stars;   // "**/a" also matches "a"
@@ -164,6 +169,7 @@ static const char *parse_pattern(struct nl_tree_pattern *p, const char *pattern)
         strncmp(pattern, "- ", 2) == 0) {
         return "rsync's filter rules are not supported; give only a pattern to exclude";
     }
+    memcpy(p->text, pattern, len + 1);
     p->only_directories = len > 1 && pattern[len - 1] == '/';
     len -= p->only_directories;
     memcpy(text, pattern, len);
@@ -242,12 +248,17 @@ static bool is_at_end(const struct nl_tree_pattern *p, const struct positions *n
     return (now->words[p->n_steps / WORD_BITS] >> (p->n_steps % WORD_BITS) & 1) != 0;
 }
 
-static bool matches(const struct nl_tree_pattern *p, const char *name, bool is_dir) {
+static struct positions get_first_positions(const struct nl_tree_pattern *p) {
     struct positions now = {0};
     start_match(p, &now);
     if (p->leading_stars) {
         match_byte(p, &now, '/');
     }
+    return now;
+}
+
+static bool matches(const struct nl_tree_pattern *p, const char *name, bool is_dir) {
+    struct positions now = get_first_positions(p);
     for (; *name != '\0'; name++) {
         if (*name == '/' && is_at_end(p, &now)) {
             return true;
@@ -277,6 +288,105 @@ bool nl_tree_is_excluded(const struct nl_tree_excludes *excludes, const char *na
     }
     for (size_t i = 0; i < excludes->n; i++) {
         if (matches(excludes->patterns[i], name, is_dir)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// ---- missed names ----------------------------------------------------------
+
+// Finds the name that patterns do not see: "site" for "site/" and "site/.". Returns false if the
+// source has no such name.
+static bool get_hidden_name(const char *source, char out[NAME_MAX + 1]) {
+    size_t end = strlen(source), start;
+    while (end > 1 &&
+           (source[end - 1] == '/' || (source[end - 1] == '.' && source[end - 2] == '/'))) {
+        end--;
+    }
+    for (start = end; start > 0 && source[start - 1] != '/';) {
+        start--;
+    }
+    snprintf(out, NAME_MAX + 1, "%.*s", (int)(end - start), source + start);
+    return source[end] != '\0' && *out != '\0' && !nl_tree_path_is_contents(out);
+}
+
+// Returns whether the hidden name and its slash take the pattern further than it is at its start.
+// A pattern such as "site" does not count. It would exclude the whole source, which nobody means.
+static bool continues_after(const struct nl_tree_pattern *p, const char *hidden) {
+    const struct positions first = get_first_positions(p);
+    struct positions now = first;
+    for (const char *at = hidden; *at != '\0'; at++) {
+        match_byte(p, &now, *at);
+    }
+    match_byte(p, &now, '/');
+    for (size_t i = 0; i <= p->n_steps / WORD_BITS; i++) {
+        if ((now.words[i] & ~first.words[i]) != 0) {
+            return !matches(p, hidden, true);
+        }
+    }
+    return false;
+}
+
+bool nl_tree_may_miss(const struct nl_tree_excludes *excludes, const char *source) {
+    char hidden[NAME_MAX + 1];
+    if (excludes == NULL || !get_hidden_name(source, hidden)) {
+        return false;
+    }
+    for (size_t i = 0; i < excludes->n; i++) {
+        if (nl_tree_path_is_pattern(hidden) || continues_after(excludes->patterns[i], hidden)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void make_one_line(char *text) {
+    nl_text_utf8_mend(text);
+    while ((text = strchr(text, '\n')) != NULL) {
+        *text = '?';
+    }
+}
+
+static void describe_miss(const char *pattern, const char *path, struct nl_tree_miss *ret) {
+    // The correction drops the part that stands for the source. After "*/", it stays unanchored,
+    // so that it still excludes the deeper matches.
+    const char *rest = strchr(pattern + 1, '/'), *stars = strstr(pattern, "**");
+    if (rest == NULL || (stars != NULL && stars < rest)) {
+        snprintf(ret->fix, sizeof ret->fix, "add --exclude '%.280s'", strchr(path, '/'));
+    } else if (strncmp(pattern, "*/", 2) == 0) {
+        snprintf(ret->fix, sizeof ret->fix, "to exclude it, write '%s'", rest + 1);
+    } else {
+        snprintf(ret->fix, sizeof ret->fix, "to exclude it, write '%.240s'%s", rest,
+                 *pattern == '/' ? "" : ", and keep the old pattern only for deeper paths");
+    }
+    snprintf(ret->text, sizeof ret->text,
+             "--exclude '%.90s' does not exclude %.100s, because patterns match only the names "
+             "inside a source that ends with '/' or '/.'",
+             pattern, path);
+    make_one_line(ret->text);
+    make_one_line(ret->fix);
+}
+
+bool nl_tree_is_missed(const struct nl_tree_excludes *excludes, const char *source,
+                       const char *name, bool is_dir, struct nl_tree_miss *ret) {
+    char hidden[NAME_MAX + 1], path[NAME_MAX + NL_TREE_NAME_MAX + 1];
+    const char *below = strchr(name, '/');
+    if (excludes == NULL || excludes->n == 0 || below == NULL || !get_hidden_name(source, hidden)) {
+        return false;
+    }
+    bool is_contents = nl_tree_path_is_contents(source);
+    if (!is_contents && nl_tree_path_is_pattern(hidden)) {
+        snprintf(hidden, sizeof hidden, "%.*s", (int)(below - name), name);
+    }
+    if (!nl_text_is_below(name, is_contents ? NL_TREE_CONTENTS : hidden)) {
+        return false;
+    }
+    snprintf(path, sizeof path, "%s%s", hidden, below);
+    for (size_t i = 0; i < excludes->n; i++) {
+        const struct nl_tree_pattern *p = excludes->patterns[i];
+        if (continues_after(p, hidden) && matches(p, path, is_dir)) {
+            describe_miss(p->text, path, ret);
             return true;
         }
     }

@@ -26,4 +26,21 @@ void nl_tree_excludes_close(struct nl_tree_excludes *excludes);
 bool nl_tree_is_excluded(const struct nl_tree_excludes *excludes, const char *name, bool is_dir,
                          bool inside);
 
+// A pattern misses a name if it would match only with the source's own name in front, as "*/.env"
+// and "/site/.env" miss .env in the source "site/" or "site/.". The user most likely meant that
+// name.
+struct nl_tree_miss {
+    char text[320], fix[320];  // one line each
+};
+
+// The agent's survey of a download prints this, and then the two lines of a miss, on stderr.
+#define NL_TREE_MISS_PREFIX "missed: "
+
+// Returns whether a pattern could miss a name in this source, which may have wildcards.
+bool nl_tree_may_miss(const struct nl_tree_excludes *excludes, const char *source);
+// Returns whether this name of a stream, which must not be excluded, can belong to the source and
+// is missed by a pattern. If so, fills *ret.
+bool nl_tree_is_missed(const struct nl_tree_excludes *excludes, const char *source,
+                       const char *name, bool is_dir, struct nl_tree_miss *ret);
+
 #endif

@@ -378,6 +378,19 @@ static bool is_excluded(const struct nl_tree_sink *s, const struct nl_tree_entry
            (!s->has_plain_source || nl_tree_is_excluded(excludes, e->name, is_dir, false));
 }
 
+// The survey finds a miss before the copy starts, but not on an agent that is slow or disconnected.
+static int check_miss(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
+    const struct nl_tree_sink_options *o = &s->options;
+    struct nl_tree_miss miss;
+    for (size_t i = 0; o->never_misses && i < o->n_requested; i++) {
+        if (nl_tree_is_missed(o->excludes, o->requested[i], e->name, e->type == NL_TREE_DIR,
+                              &miss)) {
+            return nl_sink_fail(s, "%s; %s [no-effect]", miss.text, miss.fix);
+        }
+    }
+    return NL_OK;
+}
+
 // Validates the name of an entry or a query. Both follow the same rules, so a sender can ask only
 // about names that it may write.
 static int validate_entry_name(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
@@ -392,7 +405,10 @@ static int validate_entry_name(struct nl_tree_sink *s, const struct nl_tree_entr
     }
     const char *problem = s->request != NULL ? nl_tree_request_check(s->request, e) : NULL;
     if (is_excluded(s, e)) {
-        problem = "it is excluded";
+        problem = nl_tree_is_excluded(s->options.excludes, e->name, e->type == NL_TREE_DIR, false)
+                      ? "it is excluded"
+                      : "it is excluded, but the agent sent it; upgrade the agent, or end the "
+                        "source with '/.' to copy its contents";
     }
     if (problem == NULL && s->target.as != NULL && strchr(e->name, '/') == NULL &&
         s->n_top_level++ > 0) {
@@ -403,7 +419,7 @@ static int validate_entry_name(struct nl_tree_sink *s, const struct nl_tree_entr
         return nl_sink_fail(s, "refused to write '%.200s': %s", e->name, problem);
     }
     memcpy(s->name, e->name, strlen(e->name) + 1);
-    return NL_OK;
+    return check_miss(s, e);
 }
 
 static int handle_entry_record(struct nl_tree_sink *s) {

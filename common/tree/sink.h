@@ -36,8 +36,9 @@ struct nl_tree_sink_options {
     const char *key;
     // Borrowed, or NULL. Names the sender of a download, because hosts have the same paths.
     const char *copy_id;
-    bool never_nests;  // for a download; an upload has NL_TREE_NEVER_NESTS in its stream
-    bool take_over;    // stop another process that holds this key
+    bool never_nests;   // for a download; an upload has NL_TREE_NEVER_NESTS in its stream
+    bool never_misses;  // fail at a requested name that a pattern misses (exclude.h)
+    bool take_over;     // stop another process that holds this key
     // Optional. Receives the cause of each error or warning, unless that is NL_TREE_CAUSE_OTHER.
     enum nl_tree_cause *cause;
     // Receives a warning when an entry was skipped or one of its attributes could not be set.

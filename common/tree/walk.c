@@ -117,6 +117,31 @@ bool nl_tree_walk(const char *const *paths, size_t n, const struct nl_tree_exclu
     return ok;
 }
 
+struct miss_search {
+    const char *source;
+    const struct nl_tree_excludes *excludes;
+    struct nl_tree_miss *miss;
+    bool found;
+};
+
+static bool stop_at_miss(void *user, const struct nl_tree_item *item) {
+    struct miss_search *s = user;
+    s->found = nl_tree_is_missed(s->excludes, s->source, item->name, item->is_dir, s->miss);
+    return !s->found;
+}
+
+bool nl_tree_find_miss(const char *const *paths, size_t n, const struct nl_tree_excludes *excludes,
+                       struct nl_tree_miss *ret) {
+    struct miss_search s = {.excludes = excludes, .miss = ret};
+    for (size_t i = 0; !s.found && i < n; i++) {
+        s.source = paths[i];
+        if (nl_tree_may_miss(excludes, s.source)) {
+            nl_tree_walk(&s.source, 1, excludes, stop_at_miss, &s);
+        }
+    }
+    return s.found;
+}
+
 static bool stop_at_file(void *, const struct nl_tree_item *item) {
     return item->is_dir;
 }

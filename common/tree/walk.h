@@ -34,6 +34,10 @@ void nl_tree_items_close(struct nl_tree_items *list);
 bool nl_tree_walk(const char *const *paths, size_t n, const struct nl_tree_excludes *excludes,
                   bool (*visit)(void *user, const struct nl_tree_item *item), void *user);
 
+// Returns whether the copy would send a name that a pattern misses. If so, fills *ret.
+bool nl_tree_find_miss(const char *const *paths, size_t n, const struct nl_tree_excludes *excludes,
+                       struct nl_tree_miss *ret);
+
 #define NL_TREE_ALL_EXCLUDED "--exclude leaves out every file of the source"
 // Returns whether the sources contain files or links, and the patterns leave out all of them.
 bool nl_tree_excludes_everything(const char *const *paths, size_t n,

@@ -32,7 +32,7 @@ struct nl_copy {
     const char *target;                       // the target path, without the "AGENT:" prefix
     const struct nl_tree_excludes *excludes;  // may be NULL
     bool may_nest;                            // the user has turned off or confirmed nested-copy
-    bool may_be_empty;                        // the user has turned off no-effect
+    bool allows_no_effect;                    // the user has turned off or confirmed no-effect
     // Set if a copy to many agents is a step of another command. It is called for each agent on
     // which the copy has failed, in place of a report. The copy then succeeds if it has reached any
     // agent, unless this returns an error.
@@ -66,7 +66,7 @@ void nl_copy_add_counts(struct nl_table *table, const json_t *result);
 struct nl_run_options nl_copy_run_options(const struct nl_copy_options *options);
 
 // Reports the likely mistakes of the copy. `many` is as for nl_copy_dry_run. Returns NL_EXIT_OK if
-// the copy may start. Sets copy->may_nest and copy->may_be_empty.
+// the copy may start. Sets copy->may_nest and copy->allows_no_effect.
 int nl_copy_check_mistakes(struct nl_cli *cli, struct nl_copy *copy,
                            const struct nl_selected *agents, bool many);
 

@@ -255,7 +255,7 @@ static int spawn_child(struct job *job, uv_loop_t *loop, char **env) {
     size_t n = sizeof first / sizeof first[0];
     memcpy(args, first, sizeof first);
     n += add_global_flags(m->cli, args + n);
-    if (copy->may_be_empty) {
+    if (copy->allows_no_effect) {
         args[n++] = (char *)(uintptr_t) "--no-warn=no-effect";
     }
     memcpy(args + n, m->flags, m->n_flags * sizeof *args);

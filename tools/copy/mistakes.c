@@ -30,7 +30,7 @@ enum { ANSWER_MS = 30 * 1000 };
 struct check {
     const struct nl_copy *copy;
     const struct nl_selected *agents;
-    bool many;
+    bool many, has_miss;
     struct nl_copy_intent intent;
     struct nl_mistakes found;
     size_t answers;  // the agents that have sent a report
@@ -70,6 +70,12 @@ static int ask_agents(struct nl_cli *cli, struct check *c, const char *upload,
 static void add_override(struct check *c, const char *text) {
     nl_mistakes_add(&c->found, NL_RULE_OVERRIDDEN_FILE, NL_MISTAKE_MINOR, "path", text,
                     "use separate targets to keep both, or add --no-warn overridden-file");
+}
+
+static void add_miss(struct check *c, const struct nl_tree_miss *miss) {
+    c->has_miss = true;
+    nl_mistakes_add(&c->found, NL_RULE_NO_EFFECT, NL_MISTAKE_HARMFUL, "exclude", miss->text,
+                    miss->fix);
 }
 
 static bool repeats_source_name(const struct nl_copy *copy) {
@@ -113,7 +119,7 @@ static bool starts_with_source(const struct nl_copy *copy, const char *source,
     }
     nl_tree_path_name(typed, other, sizeof other);
     if (nl_text_is_below(pattern + (*pattern == '/'), other)) {
-        // A remote DIR/. may well contain another DIR, and the client cannot look.
+        // A remote DIR/. may well contain another DIR, so the agent looks for a miss.
         return copy->put ? is_matched_inside(source) : nl_tree_path_ends_with_slash(source);
     }
     if (*typed != '\0' && nl_text_is_below(pattern, typed)) {
@@ -287,6 +293,29 @@ static bool may_merge(const struct nl_copy *copy) {
     return false;
 }
 
+static bool may_have_miss(const struct nl_copy *copy) {
+    for (size_t i = 0; !copy->allows_no_effect && i < copy->n_paths; i++) {
+        if (nl_tree_may_miss(copy->excludes, copy->paths[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// Adds the mistakes that the agent has found in its sources.
+static void read_findings(struct check *c, const char *errors) {
+    struct nl_tree_miss miss;
+    int len = 0;
+    static_assert(sizeof miss.text == 320 && sizeof miss.fix == 320);
+    if (sscanf(errors, NL_TREE_MISS_PREFIX "%319[^\n] %319[^\n] %n", miss.text, miss.fix, &len) ==
+        2) {
+        add_miss(c, &miss);
+    }
+    if (strncmp(errors + len, NL_TREE_OVERRIDE_PREFIX, strlen(NL_TREE_OVERRIDE_PREFIX)) == 0) {
+        add_override(c, errors + len + strlen(NL_TREE_OVERRIDE_PREFIX));
+    }
+}
+
 static bool on_outline(void *user, const struct nl_copy_probe_result *result) {
     struct check *c = user;
     char buffer[NL_TREE_PATH_SIZE];
@@ -296,9 +325,7 @@ static bool on_outline(void *user, const struct nl_copy_probe_result *result) {
         .n_requested = c->copy->n_paths,
         .many = c->copy->n_paths > 1,
         .copy_id = c->agents->ids[result->index]};
-    if (strncmp(result->errors, NL_TREE_OVERRIDE_PREFIX, strlen(NL_TREE_OVERRIDE_PREFIX)) == 0) {
-        add_override(c, result->errors + strlen(NL_TREE_OVERRIDE_PREFIX));
-    }
+    read_findings(c, result->errors);
     struct nl_tree_survey *survey = nl_tree_survey_new(&options);
     if (survey == NULL) {
         return false;
@@ -326,7 +353,8 @@ static int check_download(struct nl_cli *cli, struct check *c) {
     c->intent.may_nest = !c->many && repeats_source_name(copy) &&
                          !nl_tree_path_ends_with_slash(copy->target) && is_directory(copy->target);
     bool silenced = (c->found.silenced & NL_RULE_BIT(NL_RULE_OVERRIDDEN_FILE)) != 0;
-    if (!nl_copy_may_be_mistaken(&c->intent, &c->found) && (silenced || !may_merge(copy))) {
+    if (!nl_copy_may_be_mistaken(&c->intent, &c->found) && (silenced || !may_merge(copy)) &&
+        !may_have_miss(copy)) {
         return NL_EXIT_OK;
     }
     return ask_agents(cli, c, "", on_outline);
@@ -350,16 +378,24 @@ int nl_copy_check_mistakes(struct nl_cli *cli, struct nl_copy *copy,
                       .many = many,
                       .intent = {.target = repeats_source_name(copy) ? "" : copy->target},
                       .found = nl_warnings_begin(cli)};
-    copy->may_be_empty = (c.found.silenced & NL_RULE_BIT(NL_RULE_NO_EFFECT)) != 0;
+    copy->allows_no_effect = (c.found.silenced & NL_RULE_BIT(NL_RULE_NO_EFFECT)) != 0;
     // A copy from many agents is checked once, before it starts a process for each agent.
     if (!copy->put && getenv(NL_COPY_TELL) != NULL) {
         return NL_EXIT_OK;
     }
+    // The first mistake in the patterns is reported, and a miss has the most precise message.
+    int rc = copy->put ? NL_EXIT_OK : check_download(cli, &c);
+    struct nl_tree_miss miss;
+    if (copy->put && !copy->allows_no_effect &&
+        nl_tree_find_miss((const char *const *)copy->paths, copy->n_paths, copy->excludes, &miss)) {
+        add_miss(&c, &miss);
+    }
     check_flags(&c);
     check_rsync_spelling(&c);
-    int rc = copy->put ? check_upload(cli, &c) : check_download(cli, &c);
+    rc = copy->put ? check_upload(cli, &c) : rc;
     // A copy that starts despite this mistake was confirmed at the terminal.
     copy->may_nest = (c.found.silenced & NL_RULE_BIT(NL_RULE_NESTED_COPY)) != 0 ||
                      nl_mistakes_have(&c.found, NL_RULE_NESTED_COPY);
+    copy->allows_no_effect = copy->allows_no_effect || c.has_miss;
     return rc == NL_EXIT_OK ? nl_warnings_report(cli, &c.found, NL_WARN_OF_WORK) : rc;
 }

@@ -403,6 +403,7 @@ static int open_sink(struct transfer *t) {
         .copy_id = t->agent,
         // The matches of a pattern belong inside an existing directory.
         .never_nests = !copy->may_nest && !nl_tree_path_is_pattern(copy->paths[0]),
+        .never_misses = !copy->allows_no_effect,
         .on_sender_note = on_sender_warning,
         .on_change = copy->options->dry_run ? on_change : NULL,
         .on_answer = on_answer,
@@ -531,7 +532,7 @@ static json_t *finish_and_get_result(struct transfer *t, int *rc) {
     *rc = *rc == NL_EXIT_OK && totals.notes > 0 ? NL_EXIT_FAILED : *rc;
     // An empty source is no failure. Only the agent can tell, and it reports NL_TREE_ALL_EXCLUDED.
     if (*rc == NL_EXIT_OK && totals.files + totals.links == 0 && t->copy->excludes->n > 0 &&
-        (t->complained || totals.folders == 0) && !t->copy->may_be_empty) {
+        (t->complained || totals.folders == 0) && !t->copy->allows_no_effect) {
         on_local_warning(NULL, "no file was copied; " NL_COPY_FIX_EXCLUDES);
         *rc = NL_EXIT_FAILED;
     }

@@ -153,8 +153,8 @@ int nl_copy_check(struct nl_cli *cli, const struct nl_copy *copy) {
                                 errno == ENOENT ? "no such file or directory" : strerror(errno));
         }
     }
-    if (!copy->may_be_empty && nl_tree_excludes_everything((const char *const *)copy->paths,
-                                                           copy->n_paths, copy->excludes)) {
+    if (!copy->allows_no_effect && nl_tree_excludes_everything((const char *const *)copy->paths,
+                                                               copy->n_paths, copy->excludes)) {
         return nl_cli_error(cli, "INVALID_ARGUMENT", NULL,
                             NL_TREE_ALL_EXCLUDED "; " NL_COPY_FIX_EXCLUDES);
     }

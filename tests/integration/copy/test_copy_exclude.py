@@ -170,7 +170,10 @@ def test_a_pattern_with_the_path_of_its_source_is_reported(
 
     monkeypatch.chdir(site.parent)
     ok(cluster, "--exclude", "site/.git", "--exclude", "/s*/ab", "site", f"a1:{out}")
-    # This pattern matches a/site/b.
+    # This pattern matches a/site/b, but it could also mean the directory b while that exists.
+    result = cluster.nl("cp", "--exclude", "site/b", "site/.", f"a1:{out}")
+    assert result.returncode == 2 and "write '/b', and keep" in result.stderr, result.stderr
+    shutil.rmtree(site / "b")
     ok(cluster, "--exclude", "site/b", "--exclude", "/missing", "--exclude", "site", "site/.",
        f"a1:{out}")
 
@@ -183,6 +186,28 @@ def test_a_final_slash_anchors_patterns_inside_the_source(
        f"{target}{out}/")
     copied = out / "a1/site" if source == "a1*:" else out / "site"
     assert listing(copied) == rsync(f"{site}/", "/.*", "/*.log", "site")
+
+
+@pytest.mark.parametrize("source, target", [("", "a1:"), ("a1:", ""), ("a1*:", "")])
+@pytest.mark.parametrize("end", ["/", "/."])
+def test_a_pattern_that_needs_the_name_of_its_source_is_refused(
+        cluster: Cluster, site: pathlib.Path, source: str, target: str, end: str) -> None:
+    out = site.parent / "out"
+    operands = [f"{source}{site}{end}", f"{target}{out}/"]
+    cases = {"*/x.log": "write 'x.log'", "/s*/.git/": "write '/.git/'", "s**F1": "'/c/d/e/F1'",
+             "/site/ab": "write '/ab'", "site/ab": "write '/ab'"}
+    for pattern, fix in cases.items():
+        result = cluster.nl("cp", "--exclude", pattern, *operands)
+        assert result.returncode == 2 and "[no-effect]" in result.stderr, result.stderr
+        assert fix in result.stderr and not out.exists(), result.stderr
+
+    # The top level has no "e", its "ab" is not a directory, and another pattern excludes x.log.
+    patterns = ["*/e", "*/ab/", "*/x.log", "/x.log", "**/qr"]
+    ok(cluster, *[f"--exclude={pattern}" for pattern in patterns], *operands)
+    copied = out / ("a1" if source == "a1*:" else "") / ("site" if end == "/" else "")
+    assert listing(copied) == rsync(f"{site}/", *patterns)
+    ok(cluster, "--no-warn", "no-effect", "--exclude", "*/x.log", *operands)
+    assert (copied / "x.log").exists()
 
 
 @pytest.mark.parametrize("source, target", [("", "a1:"), ("", "a1*:"), ("a1:", ""), ("a1*:", "")])
