@@ -1,5 +1,6 @@
 """An agent of the last release runs commands with /bin/sh, and must still not skip a guard."""
 
+import json
 import pathlib
 
 import released
@@ -30,6 +31,9 @@ def test_the_client_refuses_what_an_older_cluster_would_misread(old: pathlib.Pat
         assert_refused("run", "a1,a2", "--dry-run", "--", GUARD)
         assert_refused("run", "a1,a2", "--verify", SCRIPT, "--", "echo ran")
         assert_refused("job", "set", "other", "--", GUARD)
+        assert_refused("job", "edit", "stored", "--", f"{GUARD} again")
+        (cluster.dir / "job.json").write_text(json.dumps({"jobs": [{"name": "j", "cmd": GUARD}]}))
+        assert_refused("apply", "-f", str(cluster.dir / "job.json"))
         assert_refused("job", "run", "stored", "a1")
         assert new("run", "a1", "--shell", "bash", "--", GUARD).returncode == 3
         assert new("run", "a1", "--no-warn", "bash-syntax", "--", GUARD).stdout == "ran\n"

@@ -12,6 +12,7 @@
 #include "common/mistakes/stored.h"
 #include "common/shell/program.h"
 #include "tools/core/warnings.h"
+#include "tools/run/mistakes.h"
 
 // ---- skipped files -------------------------------------------------------------
 
@@ -172,6 +173,33 @@ static int check_object(const struct nl_cli *cli, const struct nl_plan *plan,
     return cli->no_warn.count > 0 ? check_unsaved_exception(cli, object, current) : NL_EXIT_OK;
 }
 
+static bool changes_command(const struct nl_step *step) {
+    json_t *before = step->before, *after = step->after;
+    if (step->kind == NL_KIND_SCHEDULE) {
+        before = json_object_get(before, "spec");
+        after = json_object_get(after, "spec");
+    }
+    for (const char *const *key = (const char *[]){"cmd", "argv", "script", nullptr};
+         *key != nullptr; key++) {
+        json_t *text = json_object_get(after, *key);
+        if (text != nullptr && !json_equal(text, json_object_get(before, *key))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int check_older_shell(const struct nl_cli *cli, const struct nl_step *step) {
+    const Nodelink__V1__RunPlan no_rules = NODELINK__V1__RUN_PLAN__INIT;
+    if (!changes_command(step)) {
+        return NL_EXIT_OK;
+    }
+    if (step->kind == NL_KIND_JOB) {
+        return nl_run_check_older_shell(cli, &no_rules, step->change->job->job);
+    }
+    return nl_run_check_older_shell(cli, step->change->schedule->schedule->plan, nullptr);
+}
+
 int nl_plan_check_mistakes(struct nl_cli *cli, const struct nl_plan *plan,
                            const struct nl_files *files, const struct nl_current *current) {
     int rc = NL_EXIT_OK;
@@ -179,6 +207,9 @@ int nl_plan_check_mistakes(struct nl_cli *cli, const struct nl_plan *plan,
         if (check_object(cli, plan, &files->objects[i], current) != NL_EXIT_OK) {
             rc = NL_EXIT_USAGE;
         }
+    }
+    for (size_t i = 0; rc == NL_EXIT_OK && i < plan->n; i++) {
+        rc = check_older_shell(cli, &plan->steps[i]);
     }
     return rc == NL_EXIT_OK ? check_skipped_files(cli, plan, files) : rc;
 }

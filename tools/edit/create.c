@@ -62,9 +62,6 @@ static int build_new(struct nl_edit *edit, json_t *definition, const struct nl_e
         return NL_EXIT_USAGE;
     }
     const Nodelink__V1__RunPlan saved = nl_edit_plan(edit->change);
-    if (nl_run_check_older_shell(edit->cli, &saved, nullptr) != NL_EXIT_OK) {
-        return NL_EXIT_USAGE;
-    }
     struct nl_run_plan plan = {.options = &o->run, .spec = *saved.spec, .script = edit->script};
     return nl_args_was_typed(operands, "step") ? NL_EXIT_OK
                                                : nl_run_check_saved_command(edit->cli, &plan);

@@ -15,6 +15,7 @@
 #include "tools/core/definitions.h"
 #include "tools/core/warnings.h"
 #include "tools/run/batches.h"
+#include "tools/run/mistakes.h"
 
 typedef Nodelink__V1__ConfigChange Change;
 
@@ -235,6 +236,11 @@ int nl_edit_build(struct nl_edit *edit, json_t *definition, const struct nl_edit
     }
     if (rc == NL_EXIT_OK) {
         rc = nl_warnings_check_definition(edit->cli, &edit->change->base, edit->record);
+    }
+    if (rc == NL_EXIT_OK && operands->command != NULL &&
+        (edit->kind == NL_KIND_JOB || edit->kind == NL_KIND_SCHEDULE)) {
+        const Nodelink__V1__RunPlan saved = nl_edit_plan(edit->change);
+        rc = nl_run_check_older_shell(edit->cli, &saved, nullptr);
     }
     json_decref(fields.given);
     json_decref(fields.schema);

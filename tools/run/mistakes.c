@@ -397,14 +397,16 @@ static bool any_host_misreads(const struct nl_cli *cli, const struct nl_plan_com
     size_t n = has_own_host ? 1 : c->plan->n_agents;
     bool found = false;
     if (n == 1) {
-        Nodelink__V1__GetAgentReply *reply = read_agent(cli, hosts[0]);
-        found = reply != nullptr && misreads(reply->agent, c, text);
-        nl_rpc_message_free((ProtobufCMessage *)reply);
+        Nodelink__V1__GetAgentReply *one = read_agent(cli, hosts[0]);
+        found = one != nullptr && misreads(one->agent, c, text);
+        nl_rpc_message_free((ProtobufCMessage *)one);
         return found;
     }
-    Nodelink__V1__ListAgentsRequest request = NODELINK__V1__LIST_AGENTS_REQUEST__INIT;
-    Nodelink__V1__ListAgentsReply *reply =
-        nl_cli_read_all(cli, "ListAgents", &request.base, nullptr, nullptr);
+    static Nodelink__V1__ListAgentsReply *reply;  // read once, because apply has many commands
+    if (reply == nullptr) {
+        Nodelink__V1__ListAgentsRequest request = NODELINK__V1__LIST_AGENTS_REQUEST__INIT;
+        reply = nl_cli_read_all(cli, "ListAgents", &request.base, nullptr, nullptr);
+    }
     for (size_t i = 0; !found && reply != nullptr && i < reply->n_agents; i++) {
         bool is_affected = misreads(reply->agents[i], c, text);
         found = is_affected && n == 0;
@@ -412,7 +414,6 @@ static bool any_host_misreads(const struct nl_cli *cli, const struct nl_plan_com
             found = strcmp(hosts[k], reply->agents[i]->id) == 0;
         }
     }
-    nl_rpc_message_free((ProtobufCMessage *)reply);
     return found;
 }
 
@@ -436,9 +437,15 @@ int nl_run_check_older_shell(const struct nl_cli *cli, const Nodelink__V1__RunPl
         found = nl_task_misread_part(c.spec, (struct nl_agent_features){}) != nullptr &&
                 any_host_misreads(cli, &c, text);
     }
-    return found && has_older_node(cli)
-               ? nl_warnings_report_one(
-                     cli, NL_RULE_BASH_SYNTAX, NL_MISTAKE_HARMFUL, text,
-                     "use --shell bash without a #! line, or upgrade the nodes and agents")
-               : NL_EXIT_OK;
+    static bool nodes_are_upgraded;
+    if (!found || nodes_are_upgraded) {
+        return NL_EXIT_OK;
+    }
+    nodes_are_upgraded = !has_older_node(cli);
+    if (nodes_are_upgraded) {
+        return NL_EXIT_OK;
+    }
+    return nl_warnings_report_one(
+        cli, NL_RULE_BASH_SYNTAX, NL_MISTAKE_HARMFUL, text,
+        "use --shell bash without a #! line, or upgrade the nodes and agents");
 }
