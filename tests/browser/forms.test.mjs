@@ -77,15 +77,23 @@ test("the YAML of a form is what saving stores, and includes its confirmations",
   nl(["job", "set", "open", "--on", "a1", "--", "true"]);
   const page = await tab("#/jobs/open/edit");
   await field(page, "Allowed hosts").fill("");
-  await field(page, "Command").fill("echo 'no: #1'\nsh -c 'echo <b>|& cat >/dev/null'");
+  await field(page, "Command").fill("echo 'no: #1'\nsh -c 'echo \"<b>\" |& cat >/dev/null'");
   await page.getByText("Show as YAML").click();
   const yaml = page.getByRole("region", { name: "YAML" }).filter({ hasText: "/dev/null" });
   await page.getByRole("region", { name: "Preview" }).getByText("bash-syntax").waitFor();
   withInput(await yaml.textContent(), "apply", "-f", "-");
   assert.deepEqual(exported("jobs", "open"), {
     name: "open",
-    cmd: "echo 'no: #1'\nsh -c 'echo <b>|& cat >/dev/null'",
+    cmd: "echo 'no: #1'\nsh -c 'echo \"<b>\" |& cat >/dev/null'",
   });
+});
+
+test("an edit does not turn a carriage return into a line feed", async () => {
+  nl(["job", "set", "returns", "--on", "a1", "--", "printf 'a\rb'"]);
+  const page = await tab("#/jobs/returns/edit");
+  await field(page, "Command").pressSequentially(" ");
+  await page.getByText("it contains carriage returns").first().waitFor();
+  nl(["job", "remove", "returns"]);
 });
 
 test("saving overwrites neither a newer edit nor an existing object", async () => {

@@ -194,15 +194,28 @@ test("likely mistakes are shown before a run starts or a schedule is saved", asy
   await dialog.filter({ hasText: /Shell\s*bash/ }).waitFor();
   assert.equal(await dialog.getByText("Likely mistake").count(), 0);
   await page.keyboard.press("Escape");
+  assert.deepEqual(page.problems, []);
 
-  nl(["schedule", "add", "wide", "a1,env=prod", "--cron", "0 2 * * *", "--", "true"]);
+  nl(["job", "set", "union", "--", "true"]);
+  await page.goto(`${cluster.nodes.n1}/#/jobs/union`);
+  await page.getByLabel("Target hosts").fill("a1,env=prod");
+  await page.getByText("'a1,&env=prod' [wide-selector]. Nothing was done").waitFor();
+  await page.getByText("Accept a likely mistake").click();
+  await page.getByLabel("Warnings to turn off").fill("wide-selector");
+  await button(page, "Preview").click();
+  await dialog.filter({ hasText: "Run union on" }).waitFor();
+  await page.keyboard.press("Escape");
+  nl(["job", "remove", "union"]);
+  page.problems.length = 0; // the browser reports each refused request
+
+  nl(["schedule", "add", "wide", "a1", "--cron", "0 2 * * *", "--", "ls /tmp//x"]);
   await page.goto(`${cluster.nodes.n1}/#/schedule/wide`);
-  await page.getByText("'a1,&env=prod'").waitFor();
+  await page.getByText("empty-value").waitFor();
   await page.getByRole("link", { name: "Edit" }).click();
   await heading(page, "Edit schedule wide").waitFor();
   await unfold(page);
-  await page.getByLabel("Warnings to turn off").fill("wide-selector");
-  await page.getByLabel("Command", { exact: true }).fill("backup 'db-\\%u'");
+  await page.getByLabel("Warnings to turn off").fill("empty-value");
+  await page.getByLabel("Command", { exact: true }).fill("ls /tmp//x; backup 'db-\\%u'");
   await button(page, "Review").click();
   await dialog.filter({ hasText: /Likely mistake[^]*cron-escape/ }).waitFor();
   assert.equal(await dialog.getByText("Likely mistake").count(), 1);

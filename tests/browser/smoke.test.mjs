@@ -18,7 +18,7 @@ test("shows why a task waits, until it runs", async () => {
   nl(["agent", "pause", "a1", "--reason", "new disk"]);
   let page;
   try {
-    nl(["run", "a1", "--detach", "--task-id", "waiting", "--", "true"]);
+    nl(["run", "a1", "--detach", "--task-id", "waiting", "--wait-for-agent=1h", "--", "true"]);
     page = await tab("#/tasks/waiting");
     await page.getByText("Waiting: a1 is paused (new disk)").waitFor();
   } finally {

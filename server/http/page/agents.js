@@ -139,7 +139,7 @@ export async function agents(page) {
   const refresh = latest(
     () => {
       const query = new URLSearchParams([
-        ...page.query,
+        ...[...page.query].filter(([, text]) => text),
         ["limit", String(PAGE)],
         ["count", "true"],
         ["natural_order", "true"],

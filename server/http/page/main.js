@@ -264,8 +264,9 @@ function address() {
       return text;
     }
   };
-  // The views pass their filters to the API, which refuses empty values.
-  const filters = [...new URLSearchParams(query)].filter(([, value]) => value !== "");
+  // The views pass their filters to the API, which refuses empty values. An empty search only
+  // moves the focus.
+  const filters = [...new URLSearchParams(query)].filter(([key, text]) => text || key === "search");
   return { path: path.split("/").map(part), query: new URLSearchParams(filters) };
 }
 

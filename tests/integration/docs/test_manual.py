@@ -83,7 +83,7 @@ def test_the_named_scripts_exist():
     ("sh", "true\nnodelink run web-1 -- false | cat", "exited with 1"),
     ("sh", "scripts/package\nnodelink run web-1 --timeout soon -- true", "soon"),
     ("sh", "true\nnodelink run web-1 -- true    # exits with 1", "exited with 0"),
-    ("sh", "true\nnodelink run 'web-*,zone=eu' -- true", "strict mode is on"),
+    ("sh", "true\nnodelink run web-1 --env A= -- true", "strict mode is on"),
     ("sh", "true\nnodelink agent list 'web-*,zone=eu'", "a warning that the page does not show"),
     ("toml", "a = 1", "no rule checks"),
     ("ini", "backup-evry = 1h", "backup-evry"),
