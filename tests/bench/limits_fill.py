@@ -20,6 +20,7 @@ ZONES = ("", "Europe/Berlin", "America/New_York", "Asia/Kolkata")
 
 Message = typing.Any
 A, C, M, N, R = (stubs()[name] for name in ("access", "control", "command", "notify", "runs"))
+UNION = {"no_warn": ["wide-selector"]}  # the selectors add labels to names
 
 
 @dataclasses.dataclass
@@ -75,7 +76,7 @@ def schedule(sizes: Sizes, i: int, version: int = 0) -> Message:
     spec = {"job": f"job{i % below(sizes.jobs)}"} if i % 5 == 0 else {"cmd": f"echo {i}"}
     return R.SetScheduleRequest(client_version=19, schedule=M.Schedule(
         name=f"schedule{i}", cron=f"{(i + version) % 60} {i % 24} 29 2 *", timezone=ZONES[i % 4],
-        selection=selector(sizes, i), plan={"spec": spec}))
+        selection=selector(sizes, i), plan={"spec": spec | UNION}))
 
 
 def script(size: int) -> str:

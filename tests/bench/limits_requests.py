@@ -140,7 +140,7 @@ def read_run(m: Meter, run: str, case: str) -> None:
 def largest_run(m: Meter) -> None:
     """A run on the most hosts. They are offline, so its tasks wait until it is cancelled."""
     run, hosts = m.new_id("large"), [host(i) for i in range(1, m.sizes.run_hosts)]
-    plan = {"spec": WAITING_SPEC, "parallel": 0}
+    plan = {"spec": WAITING_SPEC | fill.UNION, "parallel": 0}
     m.read("CreateExtendedRun", R.CreateRunRequest(
         selection=widest_selector(), plan=plan, dry_run=True), "dry run, 200 terms")
     m.read("CreateExtendedRun", R.CreateRunRequest(client_version=19, dry_run=True, plan={
@@ -248,7 +248,8 @@ def jobs_and_groups(m: Meter) -> None:
     m.call("SetGroup", C.SetGroupRequest(group={"name": name, "selection": names}), "new")
     m.call("SetGroup", C.SetGroupRequest(group={
         "name": "group2", "selection": f"rack=r2,!{name}"}), "in use")
-    m.http("PUT /v1/jobs/{name}", name, body={"cmd": "true", "selection": widest_selector()})
+    m.http("PUT /v1/jobs/{name}", name,
+           body={"cmd": "true", "selection": widest_selector(), **fill.UNION})
     m.http("PUT /v1/groups/{name}", name, body={"selection": "team=red"})
     for kind, method in (("jobs", "ListJobs"), ("groups", "ListGroups")):
         m.read_pages(method, getattr(C, f"{method}Request")(page_size=1000))

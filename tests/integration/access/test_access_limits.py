@@ -75,7 +75,8 @@ def test_a_declared_label_gets_no_secret(people, how):
 @pytest.mark.parametrize("selector, n", [("role=web,!a2", 1), ("a*", 2), ("a2,role=web", 2)])
 def test_names_and_assigned_labels_get_the_secret(people, selector, n):
     command = 'cat "$NODELINK_SECRETS/db"; echo'
-    done = people.cluster.nl("run", selector, "--secret", "db=-", "--", command, input="password")
+    done = people.cluster.nl("run", selector, "--no-warn", "wide-selector", "--secret", "db=-",
+                             "--", command, input="password")
     assert done.returncode == 0 and done.stdout.count("password") == n, done
 
 

@@ -76,9 +76,9 @@ def test_schedules_and_deadlines_take_a_time_of_day(cluster: Cluster) -> None:
 
 
 def test_a_period_that_ends_before_it_starts_is_reported(cluster: Cluster) -> None:
-    for command, code in (["task", "list"], 0), (["task", "list", "--strict"], 2), (["audit"], 2):
+    for command in ["task", "list"], ["audit"]:
         done = cluster.nl(*command, "--since", "1h", "--until", "2h")
-        assert done.returncode == code and "swap them" in done.stderr, done.stderr
+        assert done.returncode == 2 and "swap them" in done.stderr, done.stderr
 
 
 def test_a_value_that_is_not_utf8_is_refused(cluster: Cluster) -> None:
@@ -139,8 +139,8 @@ def test_a_script_with_mixed_line_ends(cluster: Cluster) -> None:
     assert run(b"#!/bin/sh\r\necho a\necho b\r\n") == (b"a\nb\n", converted)
     assert run(b"set -e\n\r\necho b\r\n") == (b"b\n", converted)
     assert run(b"cat <<E\na\r\nE\n") == (b"a\r\n", b"")
-    out, warning = run(b"echo a\necho b\r\n")
-    assert out == b"a\nb\r\n" and b"remove them with sed 's/\\r$//'" in warning
+    refused = cluster.nl("run", "a1", "--", "-", input=b"echo a\necho b\r\n", text=False)
+    assert refused.returncode == 2 and b"remove them with sed 's/\\r$//'" in refused.stderr
 
     job = {"name": "crlf", "script": "#!/bin/bash\r\necho a\necho b\r\n"}
     assert Api(cluster, "n1").ask("PUT", "/v1/jobs/crlf", job).status in (200, 201)

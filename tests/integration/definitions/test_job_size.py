@@ -35,7 +35,7 @@ def test_every_front_end_saves_the_largest_script(cluster: Cluster, text: str) -
     schedule = {"selection": "a1", "cron": DISTANT_CRON, "spec": {"script": text}}
     assert "finished" in ok(cluster, "run", "a1", "-", input=text)
     ok(cluster, "job", "set", "flags", "--on", "a1,a2", "--", "-", input=text)
-    ok(cluster, "schedule", "add", "flags", "a1", "--cron", DISTANT_CRON, "--", "-", input=text)
+    ok(cluster, "schedule", "set", "flags", "a1", "--cron", DISTANT_CRON, "--", "-", input=text)
     ok(cluster, "apply", "-f", "-", input=json.dumps(
         {"jobs": [job | {"name": "file"}], "schedules": [schedule | {"name": "file"}]}))
     for path, body in ("/v1/jobs/http", job), ("/v1/schedules/http", schedule):

@@ -32,7 +32,7 @@ def expect(f, rule, *args, **options):
         assert rules(f, "--strict", *args, **options) == []
         return
     assert rules(f, "--strict", *args, code=2, **options) == [rule]
-    assert rules(f, *args, **options) == [rule]
+    assert rules(f, *args, code=2 if rule == "task-label" else 0, **options) == [rule]
     assert rules(f, "--strict", "--no-warn", rule, *args, **options) == []
 
 

@@ -55,21 +55,23 @@ def touch(folder: pathlib.Path) -> str:
     return f"touch {folder}/$NODELINK_AGENT_ID"
 
 
-def test_a_widening_filter_warns_and_stays_a_union(
+def test_a_widening_filter_is_refused_and_stays_a_union(
         cluster: Cluster, tmp_path: pathlib.Path) -> None:
-    for strict in ({"env": {"NODELINK_STRICT": "1"}}, {}):
-        flags = [] if strict else ["--strict"]
-        refused = cluster.nl("run", "@web,env=prod", *flags, "--", touch(tmp_path), **strict)
-        assert (refused.returncode, rules(refused.stderr)) == (2, ["wide-selector"])
-    preview = ok(cluster, "run", "a[1-2],.cpus>=1", "--dry-run", "--", touch(tmp_path))
-    assert "'a[1-2],&.cpus>=1'" in preview.stderr and marks(tmp_path) == []
+    refused = cluster.nl("run", "@web,env=prod", "-o", "json", "--", touch(tmp_path))
+    assert refused.returncode == 2 and "'@web,&env=prod'" in refused.stdout + refused.stderr
+    preview = cluster.nl("run", "a[1-2],.cpus>=1", "--dry-run", "--", touch(tmp_path))
+    assert preview.returncode == 2 and "'a[1-2],&.cpus>=1'" in preview.stderr
+    assert marks(tmp_path) == []
 
     narrowed = ok(cluster, "run", "@web,&env=prod", "--strict", "--", touch(tmp_path))
     assert "warning" not in narrowed.stderr and marks(tmp_path) == ["a1", "a2"]
-    result = ok(cluster, "run", "@web,env=prod", "-o", "json", "--", touch(tmp_path))
+    ok(cluster, "run", "@web,env=prod", "--no-warn", "wide-selector", "--", touch(tmp_path))
     assert marks(tmp_path) == ["a1", "a2", "a3"]
-    [warning] = json.loads(result.stdout)["warnings"]
-    assert warning["rule"] == "wide-selector" and "'@web,&env=prod'" in warning["fix"]
+
+    guess = ("run", "a1", "-o", "json", "--", BASH_ONLY)
+    assert cluster.nl(*guess, env={"NODELINK_STRICT": "1"}).returncode == 2
+    [warning] = json.loads(cluster.nl(*guess).stdout)["warnings"]
+    assert warning["rule"] == "bash-syntax" and not warning["harmful"]
     union = ok(cluster, "run", "a3,role=web", "--strict", "--no-warn", "wide-selector", "--", "id")
     assert "warning" not in union.stderr
 
@@ -142,7 +144,7 @@ def test_only_a_person_at_a_prompt_is_asked(cluster: Cluster, tmp_path: pathlib.
         for line in (f"bash {tmp_path}/script", f"{command} | cat", f"true | {command}",
                      command.replace(" -- ", " --dry-run -- ")):
             shown = enter(line)
-            assert "code=0" in shown and "[wide-selector]" in shown and "[y/N]" not in shown
+            assert "code=2" in shown and "[wide-selector]" in shown and "[y/N]" not in shown
 
 
 def test_a_health_check_is_checked_like_its_command(cluster: Cluster) -> None:
@@ -155,9 +157,8 @@ def test_a_health_check_is_checked_like_its_command(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize("flag", ["--cwd", "--verify", "--idempotency-key"])
 def test_an_empty_flag_is_not_dropped_silently(cluster: Cluster, flag: str) -> None:
-    refused = cluster.nl("run", "@web", "--strict", flag, "", "--", "true")
-    assert (refused.returncode, rules(refused.stderr)) == (2, ["empty-value"])
-    assert flag in refused.stderr
+    refused = cluster.nl("run", "@web", flag, "", "--", "true")
+    assert refused.returncode == 2 and f"{flag} is empty" in refused.stderr
 
 
 def test_a_stored_definition_shows_its_warning_and_keeps_running(cluster: Cluster) -> None:
@@ -210,14 +211,13 @@ def test_prune_with_a_skipped_file(cluster: Cluster, tmp_path: pathlib.Path, nam
 def test_http_returns_warnings_and_refuses_on_request(cluster: Cluster) -> None:
     api = Api(cluster, "n1")
     description = Description.of(api)
-    schedule = {"cron": DISTANT_CRON, "selection": "a1", "spec": {"cmd": "date '+\\%u'"}}
+    schedule = {"cron": DISTANT_CRON, "selection": "a1", "spec": {"cmd": "backup '\\%u'"}}
     for method, path, body, rule in (
-        ("POST", "/v1/tasks?", {"agent": "a1", "argv": ["echo", "a", "&&", "id"]}, "no-shell"),
-        ("POST", "/v1/runs?", {"selection": "a1,role=db", "spec": {"cmd": "id"}}, "wide-selector"),
+        ("POST", "/v1/tasks?", {"agent": "a1", "argv": ["echo", "$HOME"]}, "no-shell"),
+        ("POST", "/v1/runs?", {"selection": "a1", "spec": {"cmd": "ls /tmp//"}}, "empty-value"),
         ("POST", "/v1/runs?dry-run=true&", {"agents": ["a1"], "spec": {"cmd": BASH_ONLY}},
          "bash-syntax"),
         ("PUT", "/v1/jobs/x?dry-run=true&", {"cmd": "deploy --version="}, "empty-value"),
-        ("PUT", "/v1/groups/x?dry-run=true&", {"selection": "a*,env=prod"}, "wide-selector"),
         ("PUT", "/v1/schedules/x?dry-run=true&", schedule, "cron-escape"),
     ):
         refused = api.ask(method, path + "strict=true", body)
@@ -232,8 +232,8 @@ def test_http_returns_warnings_and_refuses_on_request(cluster: Cluster) -> None:
 
 def test_the_cluster_setting_applies_to_every_client(tmp_path: pathlib.Path) -> None:
     with Cluster(nodes=1, agents=1, sets=["strict=true"]) as strict:
-        for args in (("run", "a1", "--", BASH_ONLY), ("run", "a*,role=db", "--", "id"),
-                     ("job", "set", "x", "--", BASH_ONLY), ("group", "set", "x", "a1,role=db")):
+        for args in (("run", "a1", "--", BASH_ONLY), ("run", "a*", "--", BASH_ONLY),
+                     ("job", "set", "x", "--", BASH_ONLY)):
             refused = strict.nl(*args)
             assert refused.returncode != 0 and "strict mode is on" in refused.stderr
         refused = strict.nl("apply", "-f", "-", input=f"jobs: [{{name: x, cmd: '{BASH_ONLY}'}}]")

@@ -14,6 +14,7 @@ from run_helpers import Journal, OversizedNode, begin, show, states, wait_run
 AGENTS = 8
 FLEET = [f"a{n + 1}" for n in range(AGENTS)]
 ALL = f"a[1-{AGENTS}]"
+UNION = ("--no-warn", "wide-selector")
 
 
 @pytest.fixture(scope="module")
@@ -222,7 +223,8 @@ def test_the_client_continues_after_agents_that_cannot_start(cluster, journal):
     assert cluster.nl("agent", "pause", "a2").returncode == 0
     try:
         with OversizedNode(cluster) as node:
-            done = cluster.nl("run", "a[1-3],a11,big=1", *node.flags, *key, "--parallel", "1",
+            done = cluster.nl("run", "a[1-3],a11,big=1", *UNION, *node.flags,
+                              *key, "--parallel", "1",
                               "--wait-for-agent", "0", "--", journal.command())
         assert not cluster.open_work()  # no task waits to start later
     finally:
@@ -238,7 +240,8 @@ def test_the_client_continues_after_agents_that_cannot_start(cluster, journal):
 @pytest.mark.parametrize("stalled", [{}, {"SubmitTask": 0}], ids=["following", "submitting"])
 def test_ctrl_c_cancels_the_tasks_that_the_client_submitted(cluster, journal, stalled):
     with OversizedNode(cluster, stalled=stalled) as node:
-        client = cluster.spawn("run", "a[1-4],big=1", *node.flags, "--parallel", "2", "-o", "json",
+        client = cluster.spawn("run", "a[1-4],big=1", *UNION, *node.flags,
+                               "--parallel", "2", "-o", "json",
                                "--", journal.command("sleep 600"), bufsize=0)
         wait_for("two tasks run", lambda: len(journal.begun()) == 2)
         client.send_signal(signal.SIGINT)
@@ -255,7 +258,8 @@ def test_ctrl_c_cancels_the_tasks_that_the_client_submitted(cluster, journal, st
 def test_the_client_reports_a_task_that_it_could_not_cancel(cluster, journal, tmp_path):
     command = journal.command(f"until [ -e {tmp_path}/gate ]; do sleep 0.05; done")
     with OversizedNode(cluster, missing=["CancelTask"]) as node:
-        client = cluster.spawn("run", "a1,a2,big=1", *node.flags, "--parallel", "1", "-o", "json",
+        client = cluster.spawn("run", "a1,a2,big=1", *UNION, *node.flags,
+                               "--parallel", "1", "-o", "json",
                                "--", command, bufsize=0)
         wait_for("the first task runs", journal.begun)
         client.send_signal(signal.SIGINT)

@@ -70,8 +70,8 @@ def test_a_removed_group_and_a_removed_job(fleet, add):
     by_job, _ = add("a2", "--every", "1s", "--job", "tidy")
     for kind, name, schedule in (("group", "web", by_group), ("job", "tidy", by_job)):
         done = fleet.nl(kind, "remove", name)
-        assert done.returncode == 0
-        assert f"warning: {kind} {name}: schedule {schedule}" in done.stderr
+        assert done.returncode == 1 and f"schedule {schedule}" in done.stderr
+        assert fleet.nl(kind, "remove", name, "--no-warn", "broken-dependent").returncode == 0
     wait_for("the group is named", lambda: "web" in health(fleet, by_group)["reason"])
     wait_for("the job is named", lambda: "tidy" in health(fleet, by_job)["reason"])
 
@@ -137,7 +137,7 @@ def test_an_unchanged_long_script_stays_paused(fleet, add):
     name, _ = add("a1", "--every", "1h", "--", "true")
     script = "true\n" + "# padding\n" * 20000
     for paused in (False, True):
-        done = fleet.nl("schedule", "add", name, "a1", "--every", "1h", "--", "-", input=script)
+        done = fleet.nl("schedule", "set", name, "a1", "--every", "1h", "--", "-", input=script)
         assert done.returncode == 0, done.stderr
         assert fleet.json("schedule", "show", name)["paused"] == paused
         fleet.nl("schedule", "pause", name)
