@@ -117,6 +117,8 @@ def answers(cluster, user, run):
 @pytest.mark.parametrize("ending", ENDINGS)
 def test_every_front_end_gives_every_user_the_same_verdict(cluster, ending):
     hosts, flags, command, verdict, code = ENDINGS[ending]
+    if ending == "after":  # the ending "before" may have left a1 drained, and a2 as the last host
+        nl(cluster, "admin", "unfinished", "clear", "a1")
     do(cluster, "job", "set", ending, "--on", hosts, *flags, "--", f"echo text; {command}")
     run, exit_code = end_run(cluster, ending)
     assert exit_code == code

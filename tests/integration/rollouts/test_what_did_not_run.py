@@ -100,7 +100,8 @@ def test_only_some_hosts_are_replayed(cluster: Cluster, mode: str) -> None:
         return
     if mode == "without a run":
         with OversizedNode(cluster) as node:
-            code, lines = merged(cluster, "run", "a1,a2,big=1", *node.flags, *rest)
+            code, lines = merged(cluster, "run", "a1,a2,big=1", "--no-warn", "wide-selector",
+                                 *node.flags, *rest)
     else:
         code, lines = merged(cluster, "run", "a1,a2", *([mode] if "-" in mode else []), *rest)
     notes = [i for i, line in enumerate(lines) if "replayed" in line]

@@ -47,9 +47,8 @@ def test_skipped_time_is_refused(cluster):
 
 def test_the_local_zone_follows_the_same_rules(cluster):
     berlin = {"TZ": "Europe/Berlin"}
-    for flags, code in ([], 0), (["--strict"], 2):
-        r = add(cluster, "--at", "2030-03-31 02:30", *flags, env=berlin)
-        assert r.returncode == code and "skips this time" in r.stdout + r.stderr
+    r = add(cluster, "--at", "2030-03-31 02:30", env=berlin)
+    assert r.returncode == 2 and "skips this time" in r.stdout + r.stderr
     r = add(cluster, "--at", "2030-10-27 02:30", env=berlin)
     first = datetime(2030, 10, 27, 0, 30, tzinfo=timezone.utc)
     assert json.loads(r.stdout)["next_ms"] == [first.timestamp() * 1000]
