@@ -137,7 +137,7 @@ class Hosts(Cluster):
         (entry / "cluster.conf").write_text("".join(f"{k} = {v}\n" for k, v in values.items()))
         self.env |= {"XDG_CONFIG_HOME": str(self.dir / CLIENT), "NODELINK_CLUSTER": "hosts"}
 
-    def client_command(self, *args: object) -> list[object]:
+    def client_command(self, *args: object) -> list[str | pathlib.Path]:
         return super().client_command(*([] if self.certificates else ["--insecure"]), *args)
 
     # ---- start and stop
@@ -162,7 +162,7 @@ class Hosts(Cluster):
             self._start(name)
         self.wait_healthy()
 
-    def _agent_command(self, name: str) -> list[object]:
+    def _agent_command(self, name: str) -> list[str | pathlib.Path]:
         argv = [BIN / "nodelink-agent", "--agent-id", name, "--state-dir", self.data(name)]
         argv += ["--token-file", self.dir / f"{name}.token"]
         argv += ["--servers", self.servers()]

@@ -21,7 +21,7 @@ static const char WRAPPER[] = NL_SCRIPT_FROM_ARGUMENT;
 #define SCRIPT(text) \
     { "/bin/sh", "-c", WRAPPER, "script", text, "/bin/bash" }
 #define PYTHON(text) \
-    { "/bin/sh", "-c", WRAPPER, "script", "#!/bin/python3\n" text, "/bin/python3" }
+    { "/bin/sh", "-c", WRAPPER, "script", ("#!/bin/python3\n" text), "/bin/python3" }
 // A shell line, which has no argv.
 #define LINE(text) \
     { NULL, text }

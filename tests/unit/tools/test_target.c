@@ -111,7 +111,7 @@ static void the_cluster_that_is_meant(void **state) {
         }
         int rc = nl_target_load(&cli);
         assert_int_equal(rc, row->want_address != NULL ? NL_EXIT_OK : NL_EXIT_USAGE);
-        if (rc == NL_EXIT_OK) {
+        if (row->want_address != NULL) {
             const char *token = cli.target.token != NULL ? cli.target.token : "";
             const char *wanted = row->want_token != NULL ? row->want_token : "";
             if (strcmp(cli.target.addresses[0], row->want_address) != 0 ||
