@@ -247,7 +247,7 @@ def jobs_and_groups(m: Meter) -> None:
             "cmd": fill.script(120 * KIB) + f"# {name}"}}), "new" if job == name else "in use")
     m.call("SetGroup", C.SetGroupRequest(group={"name": name, "selection": names}), "new")
     m.call("SetGroup", C.SetGroupRequest(group={
-        "name": "group2", "selection": f"rack=r2,!{name}"}), "in use")
+        "name": "group2", "selection": f"rack=r2,!{name}*"}), "in use")
     m.http("PUT /v1/jobs/{name}", name,
            body={"cmd": "true", "selection": widest_selector(), **fill.UNION})
     m.http("PUT /v1/groups/{name}", name, body={"selection": "team=red"})

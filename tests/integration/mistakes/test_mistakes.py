@@ -141,8 +141,8 @@ def test_only_a_person_at_a_prompt_is_asked(cluster: Cluster, tmp_path: pathlib.
 
         assert "code=2" in enter(command, "\r") and marks(tmp_path) == []
         assert "code=0" in enter(command, "y\r") and marks(tmp_path) == ["a1", "a3"]
-        for line in (f"bash {tmp_path}/script", f"{command} | cat", f"true | {command}",
-                     command.replace(" -- ", " --dry-run -- ")):
+        for line in (f"bash {tmp_path}/script", f"(set -o pipefail; {command} | cat)",
+                     f"true | {command}", command.replace(" -- ", " --dry-run -- ")):
             shown = enter(line)
             assert "code=2" in shown and "[wide-selector]" in shown and "[y/N]" not in shown
 
