@@ -191,7 +191,7 @@ static bool changes_command(const struct nl_step *step) {
 
 static int check_older_shell(const struct nl_cli *cli, const struct nl_step *step) {
     const Nodelink__V1__RunPlan no_rules = NODELINK__V1__RUN_PLAN__INIT;
-    if (!changes_command(step)) {
+    if ((step->kind != NL_KIND_JOB && step->kind != NL_KIND_SCHEDULE) || !changes_command(step)) {
         return NL_EXIT_OK;
     }
     if (step->kind == NL_KIND_JOB) {
