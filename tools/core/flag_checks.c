@@ -49,7 +49,9 @@ int nl_flags_check_env(const struct nl_cli *cli, const struct nl_operands *opera
             nl_mistakes_of_env_flag(operands->flags[i].value, &found);
         }
     }
-    return found.count > 0 ? nl_warnings_report(&reporter, &found, NL_WARN_OF_SAVE) : NL_EXIT_OK;
+    // The node cannot see this mistake, so the client applies the node's strict mode.
+    enum nl_warned_action action = cli->command->local ? NL_WARN_OF_SAVE : NL_WARN_OF_WORK;
+    return found.count > 0 ? nl_warnings_report(&reporter, &found, action) : NL_EXIT_OK;
 }
 
 // ---- repeated checks -----------------------------------------------------------

@@ -233,7 +233,7 @@ def test_http_returns_warnings_and_refuses_on_request(cluster: Cluster) -> None:
 def test_the_cluster_setting_applies_to_every_client(tmp_path: pathlib.Path) -> None:
     with Cluster(nodes=1, agents=1, sets=["strict=true"]) as strict:
         for args in (("run", "a1", "--", BASH_ONLY), ("run", "a*", "--", BASH_ONLY),
-                     ("job", "set", "x", "--", BASH_ONLY)):
+                     ("job", "set", "x", "--", BASH_ONLY), ("run", "a1", "-e", "A=", "--", "id")):
             refused = strict.nl(*args)
             assert refused.returncode != 0 and "strict mode is on" in refused.stderr
         refused = strict.nl("apply", "-f", "-", input=f"jobs: [{{name: x, cmd: '{BASH_ONLY}'}}]")
